@@ -29,6 +29,8 @@ const slotsLimit = nullable(
   "the invitation's limit on the tasks that a worker holds at once; null if it has none",
 );
 
+const endTime = Type.String({ format: 'date-time' });
+
 const workerFields = {
   worker_id: Type.String(),
   identity: Type.String({
@@ -52,7 +54,7 @@ const workerFields = {
     {
       title: 'WorkerState',
       description:
-        'the first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected that applies, and otherwise its liveness',
+        'the first of dead, stopped, quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected that applies, or else its liveness',
     },
   ),
   reason: nullable(
@@ -64,14 +66,23 @@ const workerFields = {
     description:
       'a stopped worker has shut down, and a dead one ended without doing so; an unregistered one has no session and no recorded end',
   }),
-  ended_at: nullable(time('end time'), 'null unless liveness is dead or stopped'),
-  tasks_retried: nullable(Type.Integer(), 'tasks that its end returned to the queue; null if ended_at is'),
+  ended_at: nullable(endTime, 'null unless it is dead or stopped'),
+  tasks_retried: nullable(Type.Integer(), 'tasks that its end requeued; null if ended_at is'),
+  // Optional, because an earlier release may have stored the status.
+  last_end: Type.Optional(
+    nullable(
+      Type.Object(
+        { state: Type.Enum(['dead', 'stopped']), ended_at: endTime, tasks_retried: Type.Integer() },
+        { title: 'WorkerEnd' },
+      ),
+      'null unless it has returned',
+    ),
+  ),
+  recent_deaths: Type.Optional(Type.Integer({ description: 'deaths in the last hour' })),
   host: Type.String(),
   software_version: Type.String(),
   backends: Type.Array(Type.String()),
-  kernel: Type.Optional(
-    text('the kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none'),
-  ),
+  kernel: Type.Optional(text('the kernel tier that computes the proofs, such as fma2 or avx2; absent if not reported')),
   notes: Type.Array(Type.String(), {
     description: `the worker's own tuning notes, which are not faults: ${TUNING_NOTE_CODES.join(', ')}; empty unless it is connected`,
   }),

@@ -632,8 +632,8 @@ export interface ClusterWorker {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
-   * that applies, and otherwise its liveness.
+   * The first of dead, stopped, quarantined, incompatible, drained, stopping, paused (its test proof fails)
+   * and ejected that applies, or else its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
@@ -643,14 +643,18 @@ export interface ClusterWorker {
    * session and no recorded end.
    */
   liveness: WorkerLiveness;
-  /** Null unless liveness is dead or stopped. */
+  /** Null unless it is dead or stopped. */
   ended_at: null | string;
-  /** Tasks that its end returned to the queue; null if ended_at is. */
+  /** Tasks that its end requeued; null if ended_at is. */
   tasks_retried: null | number;
+  /** Null unless it has returned. */
+  last_end?: null | WorkerEnd;
+  /** Deaths in the last hour. */
+  recent_deaths?: number;
   host: string;
   software_version: string;
   backends: readonly string[];
-  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
+  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if not reported. */
   kernel?: string;
   /**
    * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,
@@ -684,8 +688,8 @@ export interface ClusterWorker {
 }
 
 /**
- * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
- * that applies, and otherwise its liveness.
+ * The first of dead, stopped, quarantined, incompatible, drained, stopping, paused (its test proof fails)
+ * and ejected that applies, or else its liveness.
  */
 export type WorkerState =
   | 'active'
@@ -705,6 +709,12 @@ export type WorkerState =
  * session and no recorded end.
  */
 export type WorkerLiveness = 'active' | 'suspect' | 'dead' | 'stopped' | 'unregistered';
+
+export interface WorkerEnd {
+  state: 'dead' | 'stopped';
+  ended_at: string;
+  tasks_retried: number;
+}
 
 export interface WorkerSpeed {
   circuit_id: string;
@@ -2673,8 +2683,8 @@ export interface WorkerDetails {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
-   * that applies, and otherwise its liveness.
+   * The first of dead, stopped, quarantined, incompatible, drained, stopping, paused (its test proof fails)
+   * and ejected that applies, or else its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
@@ -2684,14 +2694,18 @@ export interface WorkerDetails {
    * session and no recorded end.
    */
   liveness: WorkerLiveness;
-  /** Null unless liveness is dead or stopped. */
+  /** Null unless it is dead or stopped. */
   ended_at: null | string;
-  /** Tasks that its end returned to the queue; null if ended_at is. */
+  /** Tasks that its end requeued; null if ended_at is. */
   tasks_retried: null | number;
+  /** Null unless it has returned. */
+  last_end?: null | WorkerEnd;
+  /** Deaths in the last hour. */
+  recent_deaths?: number;
   host: string;
   software_version: string;
   backends: readonly string[];
-  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
+  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if not reported. */
   kernel?: string;
   /**
    * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,

@@ -13,7 +13,7 @@ import {
   type Pool,
   type PresentWorker,
 } from './scheduler/index.ts';
-import { assignmentsOf, invitationOf, recentDeaths, slotsUsed } from './state/index.ts';
+import { assignmentsOf, invitationOf, recentDeaths, recentlyDead, slotsUsed } from './state/index.ts';
 
 export interface GaugesOptions {
   readonly replica: Replica;
@@ -49,7 +49,8 @@ export class Gauges {
       coordinator_workers_total: state.workers.size,
       coordinator_workers_active: active,
       coordinator_workers_suspect: state.workers.size - active,
-      coordinator_workers_dead: recentDeaths(state, clock.wallNow()).length,
+      coordinator_workers_dead: recentlyDead(state, clock.wallNow()).length,
+      coordinator_recent_worker_deaths: recentDeaths(state, clock.wallNow()).length,
       coordinator_workers_ejected: ejected,
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),

@@ -24,6 +24,10 @@ export const COORDINATOR_METRICS = {
     type: 'gauge',
     help: 'Workers that ended without shutting down in the last hour, and have not returned. They are not registered. Always 0 on a non-leader.',
   },
+  coordinator_recent_worker_deaths: {
+    type: 'gauge',
+    help: 'Deaths of workers in the last hour, up to 1,000, whether or not the workers have returned. A new leader keeps the count. Always 0 on a non-leader.',
+  },
   coordinator_worker_deaths_total: {
     type: 'counter',
     help: 'Workers that ended without shutting down or lost contact with the leader, including those that restarted at once. Only the leader counts.',
@@ -150,6 +154,7 @@ export const LEADER_GAUGES = [
   'coordinator_workers_active',
   'coordinator_workers_suspect',
   'coordinator_workers_dead',
+  'coordinator_recent_worker_deaths',
   'coordinator_workers_ejected',
   'coordinator_capacity_total',
   'coordinator_capacity_used',

@@ -26,6 +26,7 @@ import type { CircuitBreaker, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } f
 import type { TaskStreams } from './service/index.ts';
 import {
   type CoordinatorState,
+  ENDS_MAX,
   identityOf,
   isDrained,
   isQuarantined,
@@ -61,7 +62,7 @@ const INTERVAL_MS = 1_000;
 const WORKERS_MAX = 1_000;
 /** Limit on the dead and stopped workers in the status, which is written to the database every second. */
 const ENDED_MAX = 20;
-/** Limit on the recent deaths that the diagnosis names. */
+/** Limit on the workers whose recent deaths the diagnosis names. */
 const DEATHS_MAX = 3;
 /** Ratio of the pause after a queue sample to the sample's duration, so that a slow database is sampled less often. */
 const SAMPLE_PAUSE_FACTOR = 30;
@@ -89,6 +90,37 @@ function explainEnd({ state, wasStopping, hasFailedTest }: WorkerEnd): WorkerAdv
       'After the first signal, give a worker more than worker.drain_timeout before a second signal or a kill.',
     );
   return workerAdvice('The worker ended without shutting down, or cannot reach the leader.', ...ASK_ITS_HOST);
+}
+
+/** The recent deaths of one worker, and the time of the last. */
+interface DeathTotals {
+  readonly count: number;
+  readonly tasksRetried: number;
+  readonly atMs: number;
+}
+
+/** Names first the workers that died most often, so that the single deaths in a large fleet do not hide a crash loop. */
+function summarizeDeaths(
+  byWorker: ReadonlyMap<string, DeathTotals>,
+  knownIds: ReadonlySet<string>,
+): NonNullable<PublishedStatus['recent_deaths']> {
+  const sum = (field: keyof DeathTotals): number => [...byWorker.values()].reduce((n, totals) => n + totals[field], 0);
+  const named = [...byWorker]
+    .filter(([id]) => knownIds.has(id))
+    .sort(([, a], [, b]) => b.count - a.count || b.atMs - a.atMs)
+    .slice(0, DEATHS_MAX);
+  return {
+    count: sum('count'),
+    workers: byWorker.size,
+    is_partial: sum('count') === ENDS_MAX,
+    tasks_retried: sum('tasksRetried'),
+    latest: named.map(([id, { count, atMs, tasksRetried }]) => ({
+      worker_id: id,
+      ended_at: new Date(atMs).toISOString(),
+      tasks_retried: tasksRetried,
+      count,
+    })),
+  };
 }
 
 interface Output {
@@ -249,7 +281,6 @@ export class StatusPublisher {
     // The diagnosis needs the quarantined invitations, however many workers there are.
     const present = [...new Set([...ids.filter(isInvitationName), ...ids.filter((id) => !ends.has(id))])];
     const lastEnded = [...ends.keys()].slice(-ENDED_MAX).reverse();
-    const deaths = recentDeaths(replica.state, wallNowMs);
     return {
       leader: nodeId,
       term,
@@ -264,20 +295,22 @@ export class StatusPublisher {
         raft_address: raftAddress,
         ...(link?.problem && { link_problem: link.problem }),
       })),
-      workers: [...present.slice(0, WORKERS_MAX), ...lastEnded].map((id) => this.describeWorker(id)),
+      workers: this.describeWorkers([...present.slice(0, WORKERS_MAX), ...lastEnded]),
       worker_count: ids.length,
       ended_count: ends.size,
-      recent_deaths: {
-        count: deaths.length,
-        tasks_retried: deaths.reduce((sum, { tasksRetried }) => sum + tasksRetried, 0),
-        latest: deaths.slice(0, DEATHS_MAX).map(({ id, atMs, tasksRetried }) => ({
-          worker_id: id,
-          ended_at: new Date(atMs).toISOString(),
-          tasks_retried: tasksRetried,
-        })),
-      },
+      recent_deaths: summarizeDeaths(this.#deathsByWorker(), new Set(ids)),
       backend_problems: this.backendProblems.list(),
     };
+  }
+
+  #deathsByWorker(): Map<string, DeathTotals> {
+    const { replica, clock } = this.#options;
+    const byWorker = new Map<string, DeathTotals>();
+    for (const { id, atMs, tasksRetried } of recentDeaths(replica.state, clock.wallNow())) {
+      const earlier = byWorker.get(id) ?? { count: 0, tasksRetried: 0 };
+      byWorker.set(id, { count: earlier.count + 1, tasksRetried: earlier.tasksRetried + tasksRetried, atMs });
+    }
+    return byWorker;
   }
 
   /**
@@ -291,6 +324,13 @@ export class StatusPublisher {
     const identity = identityOf(state, workerId);
     const standing = standingOf(state, identity);
     const release = (name: string): string => `zkraft admin workers release ${name}`;
+    const end = state.ends.get(workerId);
+    if (end !== undefined) {
+      const advice = explainEnd(end);
+      const drain = isDrained(state, workerId) ? ' It is also drained, and stays so when it returns.' : '';
+      const restriction = isQuarantined(state, workerId) ? ' It is also quarantined, so it cannot return.' : drain;
+      return { state: end.state, ...advice, reason: `${advice.reason}${restriction}` };
+    }
     if (isQuarantined(state, workerId))
       return { state: 'quarantined', ...quarantineAdvice(standing.quarantined ? identity : workerId) };
     const versionProblem = worker && policy.versionProblem(worker);
@@ -309,8 +349,6 @@ export class StatusPublisher {
         ),
       };
     }
-    const end = state.ends.get(workerId);
-    if (end !== undefined) return { state: end.state, ...explainEnd(end) };
     const liveness = this.#livenessOf(workerId);
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
     // The worker itself knows more about its backend.
@@ -355,8 +393,13 @@ export class StatusPublisher {
     return isOutdated ? workerAdvice() : backlog.explainIdle(worker, freeSinceMs);
   }
 
+  describeWorkers(workerIds: readonly string[]): WorkerStatus[] {
+    const deaths = this.#deathsByWorker();
+    return workerIds.map((id) => this.describeWorker(id, deaths));
+  }
+
   /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */
-  describeWorker(workerId: string): WorkerStatus {
+  describeWorker(workerId: string, deaths: ReadonlyMap<string, DeathTotals> = this.#deathsByWorker()): WorkerStatus {
     const { replica, policy, breaker, catalog, speeds } = this.#options;
     const { state } = replica;
     const worker = state.workers.get(workerId);
@@ -367,6 +410,7 @@ export class StatusPublisher {
     const joined = state.joined.get(workerId);
     const end = state.ends.get(workerId);
     const lastKnown = worker ?? end;
+    const lastEnd = worker?.lastEnd;
     const condition = this.conditionOf(workerId);
     const ejections = breaker.ejectionsOf(workerId).map(({ scope, remainingMs }) => {
       const circuits = scope && ` from the circuits of owner ${scope}`;
@@ -396,6 +440,10 @@ export class StatusPublisher {
       liveness: this.#livenessOf(workerId),
       ended_at: end === undefined ? null : new Date(end.atMs).toISOString(),
       tasks_retried: end?.tasksRetried ?? null,
+      last_end: lastEnd
+        ? { state: lastEnd.state, ended_at: new Date(lastEnd.atMs).toISOString(), tasks_retried: lastEnd.tasksRetried }
+        : null,
+      recent_deaths: deaths.get(workerId)?.count ?? 0,
       host: lastKnown?.host ?? '',
       software_version: lastKnown?.softwareVersion ?? '',
       backends: [...(lastKnown?.backends ?? [])],

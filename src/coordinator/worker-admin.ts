@@ -42,7 +42,7 @@ import { knownWorkerIds, type StatusPublisher } from './status.ts';
 export interface WorkerAdminOptions {
   readonly replica: Replica;
   readonly requests: WorkerRequestQueue;
-  readonly status: Pick<StatusPublisher, 'describeWorker' | 'conditionOf' | 'usageOf' | 'publish'>;
+  readonly status: Pick<StatusPublisher, 'describeWorker' | 'describeWorkers' | 'conditionOf' | 'usageOf' | 'publish'>;
   /** Fingerprint of the root CA of the coordinators' certificates. Undefined if there is no worker CA. */
   readonly caFingerprint: string | undefined;
   readonly ownsDatabase: () => boolean;
@@ -123,12 +123,13 @@ export class WorkerAdmin {
   }
 
   readonly #actions: WorkerActions = {
-    list: async ({ after, limit, hasEnded }) =>
-      knownWorkerIds(this.#options.replica.state, this.#options.clock.wallNow())
+    list: async ({ after, limit, hasEnded }) => {
+      const ids = knownWorkerIds(this.#options.replica.state, this.#options.clock.wallNow())
         .filter((id) => id > after)
         .filter((id) => hasEnded === undefined || hasEnded === this.#options.replica.state.ends.has(id))
-        .slice(0, limit)
-        .map((id) => this.#options.status.describeWorker(id)),
+        .slice(0, limit);
+      return this.#options.status.describeWorkers(ids);
+    },
     show: async ({ workerId }) => this.#details(this.#requireKnownOrEnded(workerId)),
     // A worker that is known only by its end may never return, and its drain would then be stored forever.
     drain: async ({ workerId }) => await this.#change(this.#requireKnown(workerId), 'drained'),

@@ -487,22 +487,26 @@ function backendProblem(status: PublishedStatus | null, kind: keyof typeof BACKE
 }
 
 function deathNote(status: PublishedStatus | null): Problem | undefined {
-  const { count = 0, tasks_retried: total = 0, latest = [] } = status?.recent_deaths ?? {};
-  if (latest[0] === undefined) return undefined;
+  if (!status?.recent_deaths?.count) return undefined;
+  const { count, workers = count, is_partial: isPartial, tasks_retried: total, latest } = status.recent_deaths;
   const sentences = latest.map(
-    ({ worker_id: id, ended_at: at, tasks_retried: tasks }) =>
-      `${id} was lost at ${at}, with ${plural(tasks, 'task')} retried.`,
+    ({ worker_id: id, ended_at: at, tasks_retried: tasks, count: times = 1 }) =>
+      `${id} was lost ${times > 1 ? `${times} times, last ` : ''}at ${at}, with ${plural(tasks, 'task')} retried.`,
   );
-  if (count > latest.length)
-    sentences.push(`With ${count - latest.length} more, the total is ${plural(total, 'task')} retried.`);
+  if (workers > latest.length) {
+    const others = latest.length > 0 ? `With ${workers - latest.length} more, the` : 'The';
+    sentences.push(`${others} total is ${plural(total, 'task')} retried.`);
+  }
+  const times = count > workers || isPartial ? ` ${isPartial ? 'at least ' : ''}${count} times` : '';
+  const remedy =
+    "If that was unexpected, read the worker's log and its host's system log, and start it unless it has returned.";
   return {
     code: 'worker_died',
     severity: 'note',
-    summary: `${plural(count, 'worker')} died in the last hour`,
+    summary: `${plural(workers, 'worker')} died${times} in the last hour`,
     detail: sentences.join(' '),
-    remedy:
-      "If that was unexpected, read the worker's log and its host's system log, and start it again. This command shows its host.",
-    command: `zkraft admin workers show ${latest[0].worker_id}`,
+    remedy: `${remedy} ${latest[0] ? 'This command shows' : "The leader's log names"} its host.`,
+    ...(latest[0] && { command: `zkraft admin workers show ${latest[0].worker_id}` }),
   };
 }
 

@@ -67,6 +67,7 @@ export async function launchWorker(
     idSuffix?: string;
     /** The result of `openJoinedIdentity`. It replaces the settings for the ID, the addresses and the credentials. */
     joined?: JoinedIdentity | undefined;
+    previousProcessDied?: boolean | undefined;
     /** Overrides for the worker's shutdown timeouts. */
     limits?: Pick<WorkerOptions, 'worker.drain_timeout' | 'flushMs'>;
     display?: Pick<WorkerOptions, 'steps' | 'onHealth' | 'healthLogger'> | undefined;
@@ -107,6 +108,7 @@ export async function launchWorker(
     keyDir: dir,
     access,
     rejoin: joined && ((address, signal) => joined.rejoin(address, signal)),
+    previousProcessDied: dependencies.previousProcessDied,
     httpPort: config.get('metrics.port'),
     mayMoveHttpPort: mayMoveHttpPort(config),
     unjoinedDir: hasNetwork ? undefined : resolve(config.get('data.dir')),

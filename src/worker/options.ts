@@ -72,6 +72,8 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly access?: () => WorkerAccess;
   /** Called when the leader refuses the worker's certificate. See `JoinedIdentity.rejoin`. */
   readonly rejoin?: ((address: string, signal: AbortSignal) => Promise<boolean>) | undefined;
+  /** Whether the previous process with this ID ended without beginning to shut down. Default: unknown. */
+  readonly previousProcessDied?: boolean | undefined;
   /** Port of the health and metrics endpoints. Default: they are not served. */
   readonly httpPort?: number;
   /** Whether to take any free port if `httpPort` is in use, as beside `zkraft dev` or another worker. */
@@ -92,7 +94,7 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
 }
 
 export const LIMITS = {
-  /** Time that `close` allows, after the drain, for the remaining reports to be acknowledged. */
+  /** Time that `close` allows, after the drain, for the remaining reports and the shutdown to be acknowledged. It covers an election. */
   flushMs: 5_000,
   /** Maximum assignments waiting for a slot. */
   queueMax: 64,

@@ -73,8 +73,8 @@ export interface Worker extends AsyncDisposable {
   recordCertificate(pem: string): void;
   /**
    * Drains and stops the worker. The worker returns the tasks that it has not started, takes up to `worker.drain_timeout`
-   * to finish and deliver the others, and aborts and returns any that remain. It then waits up to `flushMs` for its
-   * reports to be acknowledged. The tasks of reports that remain unacknowledged are assigned again.
+   * to finish and deliver the others, and aborts and returns any that remain. It then waits up to `flushMs` for a
+   * leader to acknowledge its reports and its shutdown. The tasks of reports that remain unacknowledged are assigned again.
    */
   close(): Promise<void>;
   /** Stops without waiting for running tasks or acknowledgements, even if a drain is in progress. */
@@ -185,6 +185,7 @@ class RunningWorker implements Worker {
         access: () => this.#access(),
         allowPlaintext: options['worker.allow_plaintext'],
         rejoin: options.rejoin,
+        previousProcessDied: options.previousProcessDied,
       },
       {
         heldLeases: () => this.#intake.heldLeases(),

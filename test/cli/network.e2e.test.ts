@@ -11,6 +11,7 @@ import { after, before, describe, it, type TestContext } from 'node:test';
 import { RunRecord, readLocalWorker } from '../../src/cli/shared/network/local-worker.ts';
 import { findGateway, findWorker } from '../../src/cli/shared/network/network.ts';
 import { saveLogin } from '../../src/cli/shared/network/saved-login.ts';
+import { ZkraftError } from '../../src/common/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { checkAvailable } from '../../src/dev/network.ts';
 import { startDev, succeeded, zkraft } from '../support/cli.ts';
@@ -200,6 +201,28 @@ describe('with a saved login', () => {
       [await find({}), await find({ worker: true }), await find({ dir: '.' })],
       [undefined, dataDir, dataDir],
     );
+  });
+
+  it("a worker's record tells the next process whether this one died", async (t) => {
+    const { cwd } = await project(t);
+    const path = join(cwd, 'worker/run.json');
+    /** Returns what a new process concludes if the previous one ends right after `act`. */
+    const diedAfter = async (act: (record: RunRecord) => void): Promise<boolean | undefined> => {
+      const record = await RunRecord.open(cwd);
+      record.setRunning('w1', 'http://127.0.0.1:1');
+      act(record);
+      const left = readFileSync(path);
+      record.close();
+      writeFileSync(path, left);
+      const next = await RunRecord.open(cwd);
+      next.close();
+      return next.previousProcessDied;
+    };
+    assert.equal(await diedAfter(() => {}), true);
+    assert.equal(await diedAfter((record) => record.setFailed(new ZkraftError('internal', 'a bug'))), true);
+    assert.equal(await diedAfter((record) => record.setStopping()), false);
+    assert.equal(await diedAfter((record) => record.close()), false);
+    assert.equal(await diedAfter((record) => record.setFailed(new ZkraftError('config_invalid', 'a typo'))), undefined);
   });
 
   it('an untrusted network is an error, except above the working directory in a directory like /tmp', async (t) => {

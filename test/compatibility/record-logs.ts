@@ -115,7 +115,9 @@ function randomLog(seed: number): StateLog {
       case 'worker_added': {
         const held = [...recorder.state.tasks.values()].flatMap((task) => liveLease(task) ?? []);
         const worker = { ...body.worker, ...(rarely() && rarely() && { keyHash: 'other' }) };
-        return { ...body, worker, held: one(body.held, held), hasJoined: rarely() };
+        const endedSessionId = one(undefined, 1, recorder.state.workers.get(worker.id)?.sessionId);
+        const origin = { endedSessionId, hasStopped: rarely(), processNonce: one(undefined, '1', '2') };
+        return { ...body, worker, held: one(body.held, held), hasJoined: rarely(), ...origin };
       }
       case 'worker_removed':
         return { ...body, keepsPlace: one(true, false), hasLeft: rarely(), hasFailedTest: rarely() };

@@ -9,7 +9,9 @@ import {
   type CommandBody,
   type CoordinatorState,
   createState,
+  DEATHS_VERSION,
   decodeState,
+  ENDS_MAX,
   encodeCommand,
   encodeState,
   FIRST_STATE_VERSION,
@@ -17,6 +19,7 @@ import {
   type LeaseRef,
   liveLease,
   loadOf,
+  recentDeaths,
   retryDelayMs,
   STANDINGS_MAX,
   STATE_VERSION,
@@ -90,6 +93,40 @@ class StateFixture {
 }
 
 const kinds = (events: readonly StateEvent[]): string[] => events.map((event) => event.kind);
+
+describe('deaths', () => {
+  const kill = (c: StateFixture, workerId: string): void =>
+    void c.do({ kind: 'worker_removed', workerId, sessionId: c.worker(workerId), reason: 'silent' });
+  const idsOf = ({ state }: StateFixture): string[] => recentDeaths(state, state.nowMs).map(({ id }) => id);
+
+  test('an earlier version forgets the end of a worker that returns, and its other deaths outlast the upgrade', () => {
+    const c = new StateFixture();
+    c.do({ kind: 'version_raised', to: DEATHS_VERSION - 1 });
+    for (const id of ['returned', 'dead']) kill(c, id);
+    c.worker('returned');
+    const worker = c.state.workers.get('returned') ?? assert.fail();
+    c.do({ kind: 'worker_added', worker, held: [], endedSessionId: worker.sessionId, processNonce: '1' });
+    assert.doesNotMatch(Buffer.from(encodeState(c.state)).toString(), /deaths|lastEnd|processNonce/);
+    assert.deepEqual(idsOf(c), ['dead']);
+    for (const to of [DEATHS_VERSION, DEATHS_VERSION + 1]) c.do({ kind: 'version_raised', to });
+    c.worker('dead');
+    assert.deepEqual(idsOf(c), ['dead']);
+  });
+
+  test('a crash loop displaces only the oldest deaths, and a snapshot keeps the others and each last end', () => {
+    const c = new StateFixture();
+    c.do({ kind: 'version_raised', to: DEATHS_VERSION });
+    for (const id of ['returned', 'dead']) kill(c, id);
+    c.worker('returned');
+    c.nowMs += 1;
+    for (let i = 1; i < ENDS_MAX; i++) kill(c, 'loop');
+    c.state = decodeState(encodeState(c.state));
+    c.worker('returned');
+    assert.deepEqual(idsOf(c), ['dead', ...Array(ENDS_MAX - 1).fill('loop')]);
+    assert.deepEqual([...c.state.ends.keys()], ['dead', 'loop']);
+    assert.deepEqual(c.state.workers.get('returned')?.lastEnd, { state: 'dead', atMs: 1_000, tasksRetried: 0 });
+  });
+});
 
 describe('leases', () => {
   test('the epoch of a lease is the index of the log entry that granted the lease', () => {

@@ -327,3 +327,17 @@ test('recent deaths are one note for administrators, which names the latest and 
   assert.match(note?.detail ?? '', new RegExp(`^w9 .*${due}.* 16 tasks .* 699 more.* 900 tasks`));
   assert.deepEqual(problemsOf(changes, false), []);
 });
+
+test('the note counts every death of a worker, and says if the count is only a lower bound', () => {
+  const noteOf = (deaths: NonNullable<PublishedStatus['recent_deaths']>) =>
+    problemsOf({ published: { recent_deaths: deaths } })[0];
+  const latest = [{ worker_id: 'w9', ended_at: due, tasks_retried: 16, count: 4 }];
+  const loop = noteOf({ count: 4, workers: 1, tasks_retried: 16, latest });
+  assert.match(
+    `${loop?.summary}: ${loop?.detail}`,
+    new RegExp(`^1 worker .* 4 times .*: w9 .* 4 times.*${due}[^.]*\\.$`),
+  );
+  const unlisted = noteOf({ count: 1_000, workers: 7, is_partial: true, tasks_retried: 0, latest: [] });
+  assert.match(unlisted?.summary ?? '', /^7 workers .* at least 1000 times/);
+  assert.equal(unlisted?.command ?? null, null);
+});

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
-import type { Lease } from '../../src/common/rpc/index.ts';
+import { type Lease, quarantineError, type RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import { WORKER_METRICS, type Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import type { FakeCoordinator } from '../support/fake-coordinator.ts';
 import { freePort } from '../support/free-port.ts';
 import { assignmentFor, fakeProver, gatedProver, type StartOverrides } from '../support/worker-fixtures.ts';
-import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
+import { circuit, coordinatorWithCircuit, registeredWorker, startWorker } from './support.ts';
 
 const HOUR_MS = 3_600_000;
 let leader: FakeCoordinator;
@@ -148,6 +148,35 @@ describe('worker shutdown', () => {
     while (!settled) await clock.advance(1_000, 5);
     await closed;
     assert.equal(leader.failures[0]?.code, 'shutting_down');
+  });
+
+  for (const isConnected of [true, false]) {
+    it(`an idle worker that stops ${isConnected ? 'as' : 'after'} its leader fails tells the next leader`, async () => {
+      const started = await worker({ flushMs: HOUR_MS, previousProcessDied: true });
+      const saidDied: unknown[] = [];
+      leader.injectFault = (name, request) => {
+        if (name === 'registerWorker') saidDied.push((request as RegisterWorkerRequest).previousProcessDied);
+        return undefined;
+      };
+      leader.stop();
+      if (!isConnected) await leader.until(() => !started.state().connected, 'the worker has lost the leader');
+      const closed = started.close();
+      await leader.until(() => !started.state().connected, 'the worker has lost the leader');
+      await leader.start();
+      await closed;
+      assert.equal(leader.heartbeats.at(-1)?.draining, true);
+      assert.deepEqual(saidDied, [undefined], 'only its first registration describes the previous process');
+    });
+  }
+
+  it('a worker that has never registered or is quarantined does not wait for a leader to stop', async () => {
+    const quarantined = await worker({ flushMs: HOUR_MS });
+    leader.injectFault = () => quarantineError('w1');
+    await leader.until(() => quarantined.state().state === 'quarantined', 'the worker is quarantined');
+    await quarantined.close();
+    leader.stop();
+    const unregistered = await startWorker({ coordinatorAddresses: [leader.address], flushMs: HOUR_MS });
+    await unregistered.close();
   });
 
   it('closing a worker is idempotent', async () => {

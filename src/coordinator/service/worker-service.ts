@@ -126,13 +126,21 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   const processes = new WeakMap<Worker, { readonly nonce: bigint; readonly term: bigint }>();
 
   /**
-   * Returns the ID of the worker's session if another process than the caller opened it. A session from an earlier term
-   * does not count, because its process may have shut down while there was no leader to tell.
+   * Describes the worker's session if another process than the caller opened it. The process of a session from an earlier
+   * term may have shut down while there was no leader to tell, so that session counts only if the caller knows its end.
    */
-  function endedSessionOf(replica: Replica, { workerId, processNonce }: RegisterWorkerRequest): number | undefined {
+  function restartOf(
+    replica: Replica,
+    { workerId, processNonce, previousProcessDied }: RegisterWorkerRequest,
+  ): { endedSessionId: number; hasStopped?: boolean } | undefined {
     const worker = replica.state.workers.get(workerId);
-    const opener = worker && processes.get(worker);
-    return opener?.term === replica.term && opener.nonce !== processNonce ? worker?.sessionId : undefined;
+    if (worker === undefined) return undefined;
+    const endedSessionId = worker.sessionId;
+    const opener = processes.get(worker);
+    if (opener?.term === replica.term) return opener.nonce === processNonce ? undefined : { endedSessionId };
+    // The previous leader may have committed the caller's registration without responding.
+    if (previousProcessDied === undefined || worker.processNonce === `${processNonce}`) return undefined;
+    return { endedSessionId, hasStopped: !previousProcessDied };
   }
 
   function requireLeading(): LeaderContext {
@@ -280,9 +288,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const isListed = (lease: LeaseRef): boolean => sameLease(listed.get(`${lease.epoch} ${lease.taskId}`), lease);
     const unsent = leader.leases.undelivered(tasksOf(replica.state, id), 0).filter((lease) => !isListed(lease));
     const hasJoined = caller.joinedId !== undefined;
-    const endedSessionId = endedSessionOf(replica, request);
+    const origin = { processNonce: request.processNonce?.toString(), ...restartOf(replica, request) };
     const held = [...command.held, ...unsent];
-    const { index, events } = await replica.propose({ ...command, hasJoined, endedSessionId, held });
+    const { index, events } = await replica.propose({ ...command, hasJoined, ...origin, held });
     const [event] = events;
     // A concurrent registration with a different key was committed first.
     if (event?.kind === 'worker_refused') throw workerIdTaken(id);

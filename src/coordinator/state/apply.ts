@@ -11,7 +11,7 @@
 import { backoffMs } from '../../common/core/index.ts';
 import { claimsUnprovable, type Fault, type StagesMs } from '../../tasks/index.ts';
 import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
-import { countRetries, describeEnd, recordEnd } from './ends.ts';
+import { countRetries, describeEnd, recordDeath, recordEnd, recordReturn } from './ends.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
   allowedSlots,
@@ -49,7 +49,14 @@ import {
   type WorkerEnd,
 } from './model.ts';
 import { ensureStanding } from './standings.ts';
-import { checkStateVersion, STATE_VERSIONS, type StateVersions, TIMINGS_VERSION, unreadableError } from './versions.ts';
+import {
+  checkStateVersion,
+  DEATHS_VERSION,
+  STATE_VERSIONS,
+  type StateVersions,
+  TIMINGS_VERSION,
+  unreadableError,
+} from './versions.ts';
 
 /**
  * Number of invalid proofs at which a worker is quarantined. The limit is greater than 1 in order to tolerate
@@ -166,13 +173,19 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       for (const id of state.tasks.keys()) state.outbox.set(id, index);
       return [{ kind: 'outbox_refilled', tasks: state.tasks.size }];
     case 'version_raised':
-      if (command.to <= state.version) return [];
-      state.version = command.to;
-      return [{ kind: 'version_raised', to: command.to }];
+      return raiseVersion(state, command.to);
   }
 }
 
 type CommandOf<Kind extends Command['kind']> = Extract<Command, { kind: Kind }>;
+
+function raiseVersion(state: CoordinatorState, to: number): StateEvent[] {
+  const from = state.version;
+  if (to <= from) return [];
+  state.version = to;
+  if (from < DEATHS_VERSION) for (const end of state.ends.values()) recordDeath(state, end);
+  return [{ kind: 'version_raised', to }];
+}
 
 function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, index: number): StateEvent[] {
   const worker = limitWorker(state, command.worker);
@@ -184,9 +197,10 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   const held = new Set(isResized ? [] : command.held.map((lease) => taskUnder(state, lease)));
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   const hasRestarted = before !== undefined && before.sessionId === command.endedSessionId;
-  const end = hasRestarted ? describeEnd(state, before) : undefined;
-  setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });
-  state.ends.delete(worker.id);
+  const end = hasRestarted ? describeEnd(state, before, command.hasStopped) : undefined;
+  const processNonce = state.version >= DEATHS_VERSION ? command.processNonce : undefined;
+  const added: Worker = { ...worker, sessionId: index, draining: false, ...(processNonce && { processNonce }) };
+  setWorker(state, worker.id, added);
   const kept: LeaseRef[] = [];
   const epochs = new Set<number>();
   const events: StateEvent[] = [];
@@ -204,6 +218,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   }
   const replacedSessionId = before?.sessionId;
   const restart = end && { end: countRetries(end, events) };
+  recordReturn(state, added, before, restart?.end);
   return [
     { kind: 'worker_added', workerId: worker.id, sessionId: index, replacedSessionId, kept, ...restart },
     ...events,
@@ -232,7 +247,7 @@ function endSession(state: CoordinatorState, workerId: string, reason: string, i
   return events;
 }
 
-/** Ends a joined worker's session, if it has one, and deletes every record of the worker. */
+/** Ends a joined worker's session, if it has one, and deletes every record of the worker except its deaths. */
 function revoke(state: CoordinatorState, workerId: string, index: number): StateEvent[] {
   const sessionId = state.workers.get(workerId)?.sessionId;
   state.ends.delete(workerId);

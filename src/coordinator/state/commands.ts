@@ -30,13 +30,16 @@ export interface ChunkResult extends Pick<LeaseRef, 'taskId' | 'attempt'> {
 export type CommandBody =
   | {
       readonly kind: 'worker_added';
-      readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'tasksReturned' | 'owners'>;
+      readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'tasksReturned' | 'owners' | 'processNonce' | 'lastEnd'>;
       /** Leases that the worker claims to hold or has yet to receive. Applying the command expires its other leases. */
       readonly held: readonly LeaseRef[];
       /** Whether the worker presented a certificate from a join. */
       readonly hasJoined?: boolean;
       /** The worker's previous session, if the leader knows that another process opened it. */
       readonly endedSessionId?: number | undefined;
+      /** Whether that process shut down while there was no leader to tell. */
+      readonly hasStopped?: boolean | undefined;
+      readonly processNonce?: string | undefined;
     }
   /** End of a session. `sessionId` is 0 for an ephemeral worker that is not registered. */
   | {
@@ -233,7 +236,8 @@ const isPool = (value: unknown): boolean =>
 const WORKER_STATES: readonly unknown[] = ['draining', 'drained', 'quarantined', 'released'];
 
 const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
-  worker_added: ({ worker, held }) =>
+  worker_added: ({ worker, held, processNonce = '' }) =>
+    isString(processNonce) &&
     isRecord(worker) &&
     isString(worker.id) &&
     isString(worker.identity) &&

@@ -1,7 +1,7 @@
 /** The coordinators' deterministic replicated state machine. */
 export * from './apply.ts';
 export * from './commands.ts';
-export { ENDS_MAX, RECENT_DEATH_MS, recentDeaths } from './ends.ts';
+export { ENDS_MAX, RECENT_DEATH_MS, recentDeaths, recentlyDead } from './ends.ts';
 export {
   allowedSlots,
   INVITATIONS_MAX,

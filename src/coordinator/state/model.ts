@@ -146,6 +146,10 @@ export interface Worker {
   draining: boolean;
   /** Number of tasks that the worker has returned because it is stopping. Absent if there are none. */
   tasksReturned?: number;
+  /** The random number, in decimal, of the process that opened the session. */
+  readonly processNonce?: string;
+  /** The last end of a worker that has returned. */
+  lastEnd?: Pick<WorkerEnd, 'state' | 'atMs' | 'tasksRetried'>;
 }
 
 /** How a worker's last session ended, and its last known details. See ends.ts. */
@@ -160,6 +164,8 @@ export interface WorkerEnd extends Pick<Worker, 'id' | 'host' | 'softwareVersion
   /** Whether the worker's last heartbeat reported a failed test proof. */
   readonly hasFailedTest?: true;
 }
+
+export type WorkerDeath = Pick<WorkerEnd, 'id' | 'atMs' | 'tasksRetried'>;
 
 /**
  * The invalid proofs and restrictions of an identity. They are stored separately from the `Worker` record,
@@ -238,6 +244,8 @@ export interface CoordinatorState {
   readonly identities: Map<string, Set<string>>;
   /** The ends of workers that are not registered, by worker ID, oldest first. */
   readonly ends: Map<string, WorkerEnd>;
+  /** The last deaths, oldest first, whether or not their workers have returned. */
+  readonly deaths: WorkerDeath[];
   readonly standings: Map<string, WorkerStanding>;
   /** Invitations by the hex SHA-256 of their secret. */
   readonly invitations: Map<string, Invitation>;
@@ -267,6 +275,7 @@ export function createState(): CoordinatorState {
     workers: new Map(),
     identities: new Map(),
     ends: new Map(),
+    deaths: [],
     standings: new Map(),
     invitations: new Map(),
     joined: new Map(),

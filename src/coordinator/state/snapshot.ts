@@ -17,10 +17,11 @@ import {
   setWorker,
   type Task,
   type Worker,
+  type WorkerDeath,
   type WorkerEnd,
   type WorkerStanding,
 } from './model.ts';
-import { checkStateVersion, STATE_VERSION, unreadableError } from './versions.ts';
+import { checkStateVersion, DEATHS_VERSION, STATE_VERSION, unreadableError } from './versions.ts';
 
 interface SnapshotJson {
   readonly version: number;
@@ -30,6 +31,8 @@ interface SnapshotJson {
   readonly workers: readonly Worker[];
   /** Absent in the snapshots of 1.0.0-rc.3. */
   readonly ends?: readonly WorkerEnd[];
+  /** Absent before `DEATHS_VERSION`. */
+  readonly deaths?: readonly WorkerDeath[];
   readonly standings: readonly (readonly [string, WorkerStanding])[];
   readonly invitations: readonly (readonly [string, Invitation])[];
   readonly joined: readonly (readonly [string, JoinedWorker])[];
@@ -46,6 +49,7 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     projectedIndex: state.projectedIndex,
     workers: [...state.workers.values()],
     ends: [...state.ends.values()],
+    ...(state.version >= DEATHS_VERSION && { deaths: state.deaths }),
     standings: [...state.standings],
     invitations: [...state.invitations],
     joined: [...state.joined],
@@ -73,6 +77,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
     ![
       json.workers,
       json.ends ?? [],
+      json.deaths ?? [],
       json.standings,
       json.invitations,
       json.joined,
@@ -93,6 +98,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   state.projectedIndex = json.projectedIndex;
   for (const worker of json.workers) setWorker(state, worker.id, worker);
   for (const end of json.ends ?? []) state.ends.set(end.id, end);
+  state.deaths.push(...(json.deaths ?? []));
   for (const [id, standing] of json.standings) state.standings.set(id, standing);
   for (const [hash, invitation] of json.invitations) state.invitations.set(hash, invitation);
   for (const [id, worker] of json.joined) state.joined.set(id, worker);

@@ -55,6 +55,12 @@ export interface WorkerStatus {
   readonly liveness: 'active' | 'suspect' | 'dead' | 'stopped' | 'unregistered';
   readonly ended_at: string | null;
   readonly tasks_retried: number | null;
+  readonly last_end?: {
+    readonly state: 'dead' | 'stopped';
+    readonly ended_at: string;
+    readonly tasks_retried: number;
+  } | null;
+  readonly recent_deaths?: number;
   readonly host: string;
   readonly software_version: string;
   readonly backends: string[];
@@ -133,11 +139,15 @@ export interface PublishedStatus {
   readonly workers: WorkerStatus[];
   readonly worker_count: number;
   readonly ended_count: number;
-  /** The workers that died in the last hour and have not returned. `latest` lists a few, newest first. */
+  /** The deaths of the last hour. `latest` has those of a few workers that are still listed, with the time of the last. */
   readonly recent_deaths?: {
     readonly count: number;
+    /** Number of workers that died. Default: `count`. */
+    readonly workers?: number;
+    /** Whether the leader's list is full, so that there may have been more. */
+    readonly is_partial?: boolean;
     readonly tasks_retried: number;
-    readonly latest: readonly { worker_id: string; ended_at: string; tasks_retried: number }[];
+    readonly latest: readonly { worker_id: string; ended_at: string; tasks_retried: number; count?: number }[];
   };
   /** What workers report about their backends. A worker that stopped after a failed test stays listed for some minutes. */
   readonly backend_problems: { worker_id: string; problem: 'test_failed' | 'gpu_stopped' }[];

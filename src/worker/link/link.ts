@@ -92,6 +92,7 @@ export interface LinkOptions {
   readonly access: () => WorkerAccess;
   readonly allowPlaintext: boolean;
   readonly rejoin?: WorkerOptions['rejoin'];
+  readonly previousProcessDied?: boolean | undefined;
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
@@ -190,7 +191,7 @@ export class Link {
     for (;;) {
       if (signal?.aborted) throw signal.reason;
       if (this.#stop.signal.aborted) throw new ZkraftError('shutting_down', 'the worker is stopping');
-      if (this.#connection !== undefined) return this.#connection;
+      if (this.#connection?.isClosed === false) return this.#connection;
       await new Promise<void>((resolve) => {
         const wake = (): void => {
           this.#waiters.delete(wake);
@@ -203,10 +204,16 @@ export class Link {
     }
   }
 
-  /** Makes all further heartbeats report that the worker is draining. If connected, sends one and waits for it. */
+  /**
+   * Makes all further heartbeats report that the worker is draining. Resolves when a leader has acknowledged one, or the
+   * link is closed. A worker that has never registered or is quarantined does not wait for a leader.
+   */
   async drain(): Promise<void> {
     this.#draining = true;
     await this.#heartbeatNow();
+    const isQuarantined = this.#faults.explain(this.#options.workerId).state === 'quarantined';
+    // A new connection becomes current only after its first heartbeat.
+    if (this.#everRegistered && !isQuarantined) await this.connected().catch(() => {});
   }
 
   /** Sends a heartbeat at once if connected, so that the leader learns the worker's slots and backend problem. */
@@ -402,6 +409,7 @@ export class Link {
       usage: toUsage(this.#host.figures()),
       lostTerm: this.#leaderLost ? this.#term : 0n,
       processNonce: this.#processNonce,
+      previousProcessDied: this.#everRegistered ? undefined : this.#options.previousProcessDied,
     });
     if (response.term > this.#term) this.#resetBackoff();
     this.#enterTerm(response);

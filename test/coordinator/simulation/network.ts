@@ -20,7 +20,7 @@ import {
   Reports,
   TaskStreams,
 } from '../../../src/coordinator/service/index.ts';
-import type { CoordinatorState, StateEvent } from '../../../src/coordinator/state/index.ts';
+import { type CoordinatorState, STATE_VERSION, type StateEvent } from '../../../src/coordinator/state/index.ts';
 import type { CircuitCost } from '../../../src/prover/artifacts/types.ts';
 import type { StateMachine } from '../../../src/raft/index.ts';
 import { DatabaseClock, type PublishedStatus, type ScheduledVersion, type Symptoms } from '../../../src/store/index.ts';
@@ -50,7 +50,14 @@ const notLeader = () => new ZkraftError('not_leader', 'an election is in progres
 
 /** A Raft log with one copy. An entry that is in flight when an election begins is committed, but not acknowledged. */
 class SimulatedLog {
-  readonly current = { state: 'Follower', term: 0, commitIndex: 0, clusterId: 'simulated', nodeId: 'leader' };
+  readonly current = {
+    state: 'Follower',
+    term: 0,
+    commitIndex: 0,
+    clusterId: 'simulated',
+    nodeId: 'leader',
+    hostVersion: STATE_VERSION,
+  };
   readonly #clock: VirtualClock;
   #machine: StateMachine<readonly StateEvent[]> | undefined;
 

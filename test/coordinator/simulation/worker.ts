@@ -91,6 +91,8 @@ export class SimulatedWorker {
   misbehave: WorkerSpec['misbehave'];
   state: 'down' | 'up' | 'stopping' = 'down';
   proofs = 0;
+  /** What the next registration says about the previous process. */
+  previousProcessDied: boolean | undefined;
   readonly assignments: { readonly atMs: number; readonly owner: string; readonly tasks: number }[] = [];
   readonly #network: Network;
   readonly #memoryBytes: number;
@@ -132,6 +134,7 @@ export class SimulatedWorker {
   stop(drainMs: number): void {
     this.update(() => {
       this.state = 'stopping';
+      this.previousProcessDied = false;
       this.#heartbeat();
       for (const run of this.#runs) if (run.stage === 'loading') this.#abort(run, 'shutting_down');
       this.#drain = this.#after(drainMs, () => {
@@ -141,6 +144,7 @@ export class SimulatedWorker {
   }
 
   crash(): void {
+    this.previousProcessDied = this.state === 'up';
     this.update(() => {
       for (const attempt of this.#held.values()) this.#discard(attempt, 'crash');
       this.#exit();
@@ -170,6 +174,7 @@ export class SimulatedWorker {
         host: '',
         lostTerm: 0n,
         processNonce: this.#starts,
+        previousProcessDied: this.previousProcessDied,
         workerId: this.id,
         slots: this.slots,
         memoryBytes: BigInt(this.#memoryBytes),
@@ -243,6 +248,7 @@ export class SimulatedWorker {
 
   #open({ sessionId, keep, heartbeatIntervalMs }: RegisterWorkerResponse): void {
     const { service, clock } = this.#network;
+    if (this.state === 'up') this.previousProcessDied = undefined;
     const tasks = this.#stream({ workerId: this.id, sessionId }, ({ event }: ReceiveTasksResponse) => {
       if (event?.$case === 'assignment') this.#accept(event.value);
       else if (event?.$case === 'cancellation') this.#revoke(event.value.lease as Lease, event.value.reason);

@@ -45,6 +45,7 @@ export async function runWorker(
   if (record !== undefined) {
     services.addClosable('record', async () => record.close());
     services.setFailureRecorder(async (error) => record.setFailed(error));
+    signal.addEventListener('abort', () => record.setStopping(), { once: true });
   }
   const launch = await import('../../../launch/worker.ts');
   if (opened instanceof ZkraftError) {
@@ -86,7 +87,8 @@ export async function runWorker(
       return { joined, prover };
     });
     const display = { steps, onHealth, healthLogger };
-    const service = await launch.launchWorker(config, { prover, logger, joined, display });
+    const previousProcessDied = record?.previousProcessDied;
+    const service = await launch.launchWorker(config, { prover, logger, joined, display, previousProcessDied });
     services.addClosable('status line', async () => {
       line?.stop();
       show(closingLines(service.health()));

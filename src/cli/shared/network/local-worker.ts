@@ -32,7 +32,7 @@ const RESPONSE_MS_MAX = 5_000;
 /** The latest phase of the latest run. Each phase replaces the previous one, so no error outlives the next start. */
 type Run =
   | { readonly phase: 'starting'; readonly step: string }
-  | { readonly phase: 'running'; readonly worker_id: string; readonly url: string }
+  | { readonly phase: 'running'; readonly worker_id: string; readonly url: string; readonly is_stopping?: true }
   | { readonly phase: 'stopped'; readonly at: string }
   | ({ readonly phase: 'failed' } & ServiceExit);
 
@@ -47,9 +47,11 @@ export const isWorkerDirectory = (dataDir: string): boolean =>
  * pending write of an earlier phase could replace the failure. Every write is therefore synchronous.
  */
 export class RunRecord {
+  /** Whether the previous run ended without beginning to shut down, or undefined if its record does not tell. */
+  readonly previousProcessDied: boolean | undefined;
   readonly #path: string;
   readonly #lock: DirLock;
-  #phase: Run['phase'] = 'starting';
+  #run: Run = { phase: 'starting', step: '' };
 
   /** Rejects with `already_running` if another worker keeps the record, or with `config_invalid` if it is not writable. */
   static async open(dataDir: string, signal?: AbortSignal): Promise<RunRecord> {
@@ -67,24 +69,30 @@ export class RunRecord {
         throw thrown;
       },
     );
-    const record = new RunRecord(join(dir, RECORD_FILE), lock);
+    const record = new RunRecord(join(dir, RECORD_FILE), lock, readRun(dataDir));
     record.setStep('loading its code');
     return record;
   }
 
-  private constructor(path: string, lock: DirLock) {
+  private constructor(path: string, lock: DirLock, previous: Run | undefined) {
+    this.previousProcessDied = previous && hasDied(previous);
     this.#path = path;
     this.#lock = lock;
   }
 
   /** Has no effect once the worker serves HTTP, because `zkraft status` then asks the worker. */
   setStep(step: string): void {
-    if (this.#phase === 'starting') this.#write({ phase: 'starting', step });
+    if (this.#run.phase === 'starting') this.#write({ phase: 'starting', step });
   }
 
   setRunning(workerId: string, httpUrl: string): void {
     const url = httpUrl.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
     this.#write({ phase: 'running', worker_id: workerId, url });
+  }
+
+  /** Records the start of a shutdown, which a second signal can end before `close`. */
+  setStopping(): void {
+    if (this.#run.phase === 'running') this.#write({ ...this.#run, is_stopping: true });
   }
 
   setFailed(error: ZkraftError): void {
@@ -93,19 +101,26 @@ export class RunRecord {
 
   /** Records a clean stop, unless the worker has failed. A record that stays in an earlier phase means a kill. */
   close(): void {
-    if (this.#phase !== 'failed') this.#write({ phase: 'stopped', at: new Date().toISOString() });
+    if (this.#run.phase !== 'failed') this.#write({ phase: 'stopped', at: new Date().toISOString() });
     this.#lock.release();
   }
 
   /** Never throws. If the disk is full, removes the record, which would otherwise describe an earlier phase. */
   #write(run: Run): void {
-    this.#phase = run.phase;
+    this.#run = run;
     try {
       replaceFileSync(this.#path, `${JSON.stringify(run)}\n`);
     } catch {
       tryRemove(this.#path);
     }
   }
+}
+
+/** A run that ended during its start, or with an expected error, may never have registered. */
+function hasDied(run: Run): boolean | undefined {
+  if (run.phase === 'stopped') return false;
+  if (run.phase === 'running') return !run.is_stopping;
+  return run.phase === 'failed' && run.code === 'internal' ? true : undefined;
 }
 
 function tryRemove(path: string): void {

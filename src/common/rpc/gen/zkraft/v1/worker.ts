@@ -140,7 +140,14 @@ export interface RegisterWorkerRequest {
   /** number of the protocol that the worker speaks */
   protocol: number;
   /** A random number that a process sends in all its registrations. By it, the leader tells a restart from a reconnection. */
-  processNonce?: bigint | undefined;
+  processNonce?:
+    | bigint
+    | undefined;
+  /**
+   * Whether the previous process ended without beginning to shut down. Absent if that is unknown, and once this process
+   * has registered.
+   */
+  previousProcessDied?: boolean | undefined;
 }
 
 export interface RegisterWorkerResponse {
@@ -903,6 +910,7 @@ function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
     usage: undefined,
     protocol: 0,
     processNonce: undefined,
+    previousProcessDied: undefined,
   };
 }
 
@@ -958,6 +966,9 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
         throw new globalThis.Error("value provided for field message.processNonce of type fixed64 too large");
       }
       writer.uint32(113).fixed64(message.processNonce);
+    }
+    if (message.previousProcessDied !== undefined) {
+      writer.uint32(120).bool(message.previousProcessDied);
     }
     return writer;
   },
@@ -1085,6 +1096,14 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
             }
 
             message.processNonce = reader.fixed64() as bigint;
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.previousProcessDied = reader.bool();
             continue;
           }
         }
