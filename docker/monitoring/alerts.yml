@@ -183,12 +183,12 @@ groups:
           summary: 'Worker {{ $labels.instance }} is not connected to a coordinator'
           description: Check the worker's log for an invalid token, certificate or address.
       - alert: ZkraftWorkerDied
-        # The counter includes a worker that has restarted. The gauge outlasts the loss of the leader that counted.
-        expr: sum(increase(coordinator_worker_deaths_total[1h])) > 0 or max(coordinator_workers_dead) > 0
+        # Only the leader reports the count, so the range keeps the alert firing during an election.
+        expr: max(max_over_time(coordinator_recent_worker_deaths[5m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: A worker ended without shutting down in the last hour
-          description: The leader's log names it, and so does `zkraft status` until it returns. Its tasks were retried.
+          summary: 'Deaths of workers in the last hour: {{ $value }}'
+          description: A worker ended without shutting down, and its tasks were retried. `zkraft status` names it, also if it has returned.
       - alert: ZkraftWorkerEjected
         expr: sum(increase(coordinator_ejections_total[30m])) > 0
         labels: { severity: ticket }

@@ -76,7 +76,7 @@ tests:
       - { series: 'gateway_can_prove{instance="a"}', values: 1x120 }
       - { series: 'gateway_problems{instance="a",code="worker_died",level="note"}', values: _x10 1x59 stale }
       - { series: 'coordinator_workers_dead', values: 0x9 1x59 0x50 }
-      - { series: 'coordinator_worker_deaths_total', values: 0x9 1x110 }
+      - { series: 'coordinator_recent_worker_deaths', values: 0x9 1x59 0x50 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertname!="ZkraftNoLeader",alertstate="firing"})
         eval_time: 1h
@@ -85,16 +85,20 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname!="ZkraftNoLeader",alertstate="firing"})
         eval_time: 2h
         exp_samples: []
-  - name: a worker crashed and restarted at once
+  - name: a crash loop is counted, also during an election
     interval: 1m
     input_series:
       - { series: 'coordinator_workers_dead', values: 0x60 }
-      - { series: 'coordinator_worker_deaths_total', values: 0x9 1x50 }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertname!="ZkraftNoLeader",alertstate="firing"})
+      - { series: 'coordinator_recent_worker_deaths{instance="a"}', values: 0x9 1+1x3 4x44 stale }
+      - { series: 'coordinator_recent_worker_deaths{instance="b"}', values: 0x60 }
+    alert_rule_test:
+      - alertname: ZkraftWorkerDied
         eval_time: 1h
-        exp_samples:
-          - { labels: '{alertname="ZkraftWorkerDied"}', value: 1 }
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: 'Deaths of workers in the last hour: 4'
+              description: A worker ended without shutting down, and its tasks were retried. `zkraft status` names it, also if it has returned.
   - name: one of two gateways lacks the database
     interval: 1h
     input_series:
