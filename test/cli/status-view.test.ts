@@ -83,6 +83,19 @@ test('workers that ended are no capacity, and only the last few are listed', () 
   assert.ok(text.split('\n').every((line) => line.length <= 80));
 });
 
+test('the workers that returned in the last hour are listed, beginning with the one that died most often', () => {
+  const returned = (id: string, state: 'dead' | 'stopped', time: string, deaths: number) =>
+    worker(id, {
+      last_end: { state, ended_at: `2025-12-31T${time}:00.000Z`, tasks_retried: 0 },
+      recent_deaths: deaths,
+    });
+  const workers = [returned('a', 'stopped', '23:59', 0), returned('b'.repeat(128), 'dead', '23:01', 4)];
+  const text = textOf([...workers, returned('c', 'dead', '22:59', 0), worker('d')]);
+  const rows = text.match(/(?<= )(dead|stopped) +2025.*/g)?.map((row) => row.replaceAll(/ +/g, ' '));
+  assert.deepEqual(rows, ['dead 2025-12-31T23:01:00.000Z 4', 'stopped 2025-12-31T23:59:00.000Z 0']);
+  assert.ok(text.split('\n').every((line) => line.length <= 80));
+});
+
 test('a reason that a fleet shares is printed once', () => {
   const text = textOf(Array.from({ length: 1_000 }, (_, i) => worker(`w${i}`, { reason: 'No tasks are waiting.' })));
   assert.deepEqual(text.match(/.*waiting.*/g), ['w0 and 999 others: No tasks are waiting.']);

@@ -326,7 +326,13 @@ const endWorkers: Step = async (tab, { client, network }) => {
   for (const [id] of ends) await network.component(id).start();
   for (const id of WORKERS) await tab.see('Active', workerRow(tab, id));
   assert.equal(await tab.card('Ended workers').count(), 0);
-  await tab.see(/^The network can prove/, tab.card('Health'));
+  for (const [id, , end] of ends) await tab.see(end, workerRow(tab, id));
+  await tab.see(/^\d+ deaths? in the last hour$/, workerRow(tab, 'worker-1'));
+  await tab.see(/^The network can prove.* died .*in the last hour/, tab.card('Health'));
+  await tab.inspect('returned-workers');
+  await tab.follow('worker-1');
+  await tab.see(ends[0][2], tab.card('Details'));
+  await tab.follow('Workers');
 };
 
 const listManyEnds: Step = async (tab, { client }) => {

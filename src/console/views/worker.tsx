@@ -35,7 +35,7 @@ export function WorkerView({ workerId }: { workerId: string }) {
 
 function Advice(worker: WorkerDetails) {
   const { state, reason, remedy, command } = worker;
-  const [title, ...sentences] = [describeEnd(worker), reason, remedy].filter(Boolean);
+  const [title, ...sentences] = [worker.ended_at && describeEnd(worker), reason, remedy].filter(Boolean);
   return (
     title && (
       <>
@@ -75,6 +75,8 @@ function Details(worker: WorkerDetails) {
         <Facts
           facts={{
             Uptime: texts?.Uptime,
+            'Last end': hasEnded ? undefined : describeEnd(worker),
+            Deaths: worker.recent_deaths ? `${formatCount(worker.recent_deaths)} in the last hour` : undefined,
             CPUs: texts?.CPUs,
             Memory: texts?.Memory,
             Slots: usage ? `${worker.used} of ${worker.slots} in use` : undefined,

@@ -32,14 +32,14 @@ export const WorkersView = () => (
   </Page>
 );
 
-/** Says how and when a worker ended, as in `Lost at 16:55:02, 16 tasks retried`. Returns undefined if it has not. */
-export function describeEnd({
-  liveness,
-  ended_at: endedAt,
-  tasks_retried: retried,
-}: ClusterWorker): string | undefined {
+/**
+ * Says how and when a worker last ended, as in `Lost at 16:55:02, 16 tasks retried`, whether or not it has returned.
+ * Returns undefined if no end is known.
+ */
+export function describeEnd(worker: ClusterWorker): string | undefined {
+  const { state, ended_at: endedAt, tasks_retried: retried } = worker.last_end ?? worker;
   if (endedAt === null) return undefined;
-  if (liveness === 'dead') return `Lost at ${formatTime(endedAt)}, ${plural(retried ?? 0, 'task')} retried`;
+  if (state === 'dead') return `Lost at ${formatTime(endedAt)}, ${plural(retried ?? 0, 'task')} retried`;
   return `Stopped at ${formatTime(endedAt)}${retried ? `, ${plural(retried, 'task')} retried` : ''}`;
 }
 
@@ -176,12 +176,15 @@ const Records = ({ workers }: { workers: readonly ClusterWorker[] }) => (
 );
 
 function WorkerStatus(worker: ClusterWorker) {
-  const { state, unschedulable_reason: reason, owners } = worker;
-  const note = state === 'incompatible' || state === 'ejected' ? reason : backendNote(worker);
+  const { state, unschedulable_reason: reason, owners, recent_deaths: deaths = 0 } = worker;
+  const hidesRestriction = worker.ended_at !== null && (worker.drained || worker.quarantined);
+  const note = state === 'incompatible' || state === 'ejected' || hidesRestriction ? reason : backendNote(worker);
   return (
     <>
       <Status status={state} />
       {note && <small>{inLocalTime(note)}</small>}
+      {worker.last_end && <small>{describeEnd(worker)}</small>}
+      {deaths > 0 && <small>{plural(deaths, 'death')} in the last hour</small>}
       {describeNotes(worker.notes).map(({ label }) => (
         <small key={label}>{label}</small>
       ))}

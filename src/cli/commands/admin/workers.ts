@@ -210,6 +210,8 @@ const ls = gatewayCommand(
       worker.host,
       [
         endText(worker),
+        worker.last_end && `returned, last ${lastEndText(worker)}`,
+        worker.recent_deaths && `${plural(worker.recent_deaths, 'death')} in the last hour`,
         noteOf(worker) || (backendNote(worker) ?? ''),
         limitsText(worker.owners, worker.slots_max),
         ...describeNotes(worker.notes).map(({ label }) => label),
@@ -231,9 +233,16 @@ const ls = gatewayCommand(
 const noteOf = ({ state, unschedulable_reason: reason }: ClusterWorker): string =>
   reason === state ? '' : (reason ?? '');
 
+const describeEnd = (state: string, at: string, tasks: number): string =>
+  `${state === 'dead' ? 'lost' : 'stopped'} at ${at}, ${plural(tasks, 'task')} retried`;
+
 /** Says when and how a worker ended, or returns an empty string if it has not. */
 const endText = ({ liveness, ended_at: at, tasks_retried: tasks }: ClusterWorker): string =>
-  at === null ? '' : `${liveness === 'dead' ? 'lost' : 'stopped'} at ${at}, ${plural(tasks ?? 0, 'task')} retried`;
+  at === null ? '' : describeEnd(liveness, at, tasks ?? 0);
+
+/** Like `endText`, for a worker that has returned. */
+const lastEndText = ({ last_end: end }: ClusterWorker): string =>
+  end ? describeEnd(end.state, end.ended_at, end.tasks_retried) : '';
 
 /** Defines a command that prints the worker that `call` returns. */
 const workerCommand = (
@@ -274,6 +283,8 @@ function linesOf(worker: WorkerDetails): string[] {
     ...conditionLines(worker),
     ...factLines({
       Ended: endText(worker),
+      'Last end': lastEndText(worker),
+      Deaths: worker.recent_deaths ? `${worker.recent_deaths} in the last hour` : undefined,
       Note: state === 'incompatible' && !worker.drained ? undefined : noteOf(worker),
       ...(usage && describeFigures(usage, worker.memory_bytes)),
       Slots: `${worker.used} of ${worker.slots} in use`,

@@ -28,6 +28,7 @@ const LABEL_COLUMNS = 11;
 const NAME_CHARS_MAX = 30;
 const WORKERS_SHOWN_MAX = 40;
 const ENDED_SHOWN_MAX = 5;
+const HOUR_MS = 3_600_000;
 const SEVERITY_LABELS = { error: 'Error', warning: 'Warning', note: 'Note' };
 
 /** Formats the status. `withDays` adds a table of the usage on each day. */
@@ -176,7 +177,33 @@ function clusterLines(cluster: ClusterStatus): string[] {
     ...releaseLines(workers, members.find((member) => member.is_leader)?.software_version),
     ...reasonLines(workers),
     ...fleetNoteLines(workers),
+    ...returnedLines(cluster),
     ...endedLines(cluster),
+  ];
+}
+
+/** Lists the workers that ended in the last hour and have returned, beginning with those that died most often. */
+function returnedLines({ workers, updated_at }: ClusterStatus): string[] {
+  const returned = workers
+    .flatMap(({ worker_id, last_end, recent_deaths = 0 }) =>
+      last_end ? { worker_id, recent_deaths, ...last_end } : [],
+    )
+    .filter(({ ended_at }) => Date.parse(updated_at ?? '') - Date.parse(ended_at) < HOUR_MS)
+    .sort((a, b) => b.recent_deaths - a.recent_deaths || b.ended_at.localeCompare(a.ended_at));
+  const shown = returned.slice(0, ENDED_SHOWN_MAX);
+  if (shown.length === 0) return [];
+  return [
+    '',
+    ...table(
+      ['RETURNED WORKER', 'LAST END', 'AT', 'DEATHS (1H)'],
+      shown.map(({ worker_id, state, ended_at, recent_deaths }) => [
+        shorten(worker_id),
+        state,
+        ended_at,
+        String(recent_deaths),
+      ]),
+    ),
+    ...(returned.length > shown.length ? [`${returned.length - shown.length} more; run zkraft admin workers ls.`] : []),
   ];
 }
 
