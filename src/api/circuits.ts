@@ -11,6 +11,7 @@ import {
   g2,
   guard,
   nextCursor,
+  nullable,
   pageCursor,
   pageLimit,
   ptauFile,
@@ -87,6 +88,15 @@ export const suspendBody = Type.Object(
   { ...closed, examples: [{ reason: 'the circuit is under review' }] },
 );
 
+const preload = Type.Object(
+  {
+    workers_pending: Type.Integer({ description: 'workers that have yet to load it' }),
+    workers_failed: Type.Integer({ description: 'pending workers whose last attempt failed' }),
+    workers_without_room: Type.Integer({ description: 'workers that will load it only for its first task' }),
+  },
+  { title: 'CircuitPreload' },
+);
+
 const versionFields = {
   circuit_version: Type.String({ description: "SHA-256 of the version's manifest, which lists its files" }),
   status: Type.Enum([...CIRCUIT_STATUSES], {
@@ -98,6 +108,10 @@ const versionFields = {
   ptau_file: ptauFile,
   verification_key_id: Type.String({ description: 'SHA-256 of the verification key' }),
   created_at: time('time at which the version was added'),
+  workers_loaded: Type.Integer({ description: 'number of workers that have its key loaded' }),
+  preload: Type.Optional(
+    nullable(preload, 'present while workers are asked to load the version; null until the leader has counted them'),
+  ),
 };
 
 const file = Type.Object(

@@ -188,6 +188,10 @@ export interface Circuit {
   verification_key_id: string;
   /** Time at which the version was added (UTC). */
   created_at: string;
+  /** Number of workers that have its key loaded. */
+  workers_loaded: number;
+  /** Present while workers are asked to load the version; null until the leader has counted them. */
+  preload?: null | CircuitPreload;
   suspended_reason?: string;
   depth?: number;
   proof_system: string;
@@ -278,6 +282,15 @@ export type CircuitStatus = 'ready' | 'suspended' | 'retired';
  */
 export type TrustedSetup = 'single-party' | 'ceremony' | 'unknown';
 
+export interface CircuitPreload {
+  /** Workers that have yet to load it. */
+  workers_pending: number;
+  /** Pending workers whose last attempt failed. */
+  workers_failed: number;
+  /** Workers that will load it only for its first task. */
+  workers_without_room: number;
+}
+
 export interface StoredFile {
   /** SHA-256 of the file. */
   digest: string;
@@ -306,6 +319,10 @@ export interface CircuitVersion {
   verification_key_id: string;
   /** Time at which the version was added (UTC). */
   created_at: string;
+  /** Number of workers that have its key loaded. */
+  workers_loaded: number;
+  /** Present while workers are asked to load the version; null until the leader has counted them. */
+  preload?: null | CircuitPreload;
 }
 
 /** The default version of each circuit, in ID order. */

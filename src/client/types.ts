@@ -16,6 +16,7 @@ import type {
   CancelledTask,
   ChangeEntriesBody,
   Circuit,
+  CircuitPreload,
   ClusterStatus,
   CompletedTask,
   ControlResponse,
@@ -330,6 +331,18 @@ export interface RegisterOptions extends CallOptions {
   readonly onProgress?: (progress: RegisterProgress) => void;
 }
 
+export interface ActivateOptions extends CallOptions {
+  /**
+   * If true, first asks the workers that serve the circuit to load the version, and waits until each has loaded it or has
+   * no room for it.
+   */
+  readonly wait?: boolean | undefined;
+  /** Limit on that wait, after which the call rejects with `request_timeout`, without activating. Default: 30 minutes. */
+  readonly timeoutMs?: number | undefined;
+  /** Receives the workers' progress after each poll of the wait. */
+  readonly onProgress?: (progress: CircuitPreload & Pick<Circuit, 'workers_loaded'>) => void;
+}
+
 /**
  * The methods for circuits. An omitted `version` means the default version. Changing a registered circuit requires the
  * `circuits` scope. Changing a built-in circuit requires the `admin` scope.
@@ -387,8 +400,15 @@ export interface CircuitClient {
    * `options.version` to any version of that circuit.
    */
   resumeCircuit(circuitId: string, options?: CallOptions & { readonly version?: string | undefined }): Promise<Circuit>;
-  /** Makes a version the default. The files of a retired version must have been added again within the last day. */
-  activateCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
+  /**
+   * Makes a version the default. The files of a retired version must have been added again within the last day.
+   *
+   * @example
+   * await client.activateCircuitVersion('range', staged.circuit_version, { wait: true });
+   */
+  activateCircuitVersion(circuitId: string, version: string, options?: ActivateOptions): Promise<Circuit>;
+  /** Asks the workers that serve a circuit to load a version, without waiting for them. Rejects as an activation does. */
+  preloadCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
   /** Makes the gateway reject new tasks for a version. Tasks that were already accepted still finish. */
   retireCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
   /** Removes a circuit. Its verification keys remain available by version. */

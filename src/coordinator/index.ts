@@ -196,7 +196,8 @@ class CoordinatorNode implements Coordinator {
     );
     const { nodeId: name, clusterId, leaderId: leader, isFull: isDiskFull } = replica.status();
     const preparations = this.#leader?.status.preparations();
-    const state = { isLeader: replica.isLeader, leader, isDiskFull, lacksMasterKey, preparations };
+    const versionWorkers = this.#leader?.rollouts.count();
+    const state = { isLeader: replica.isLeader, leader, isDiskFull, lacksMasterKey, preparations, versionWorkers };
     const error = this.#leader?.databaseError?.message;
     await store.leaderStatus
       .report({ role: 'coordinator', name, address, peers, certificates, ...state, error }, clusterId)
@@ -387,6 +388,7 @@ class CoordinatorNode implements Coordinator {
       scheduler,
       reports,
       status: leader.status,
+      rollouts: leader.rollouts,
       get blockedBy() {
         return leader.blockedBy;
       },

@@ -18,6 +18,7 @@ import { ProgressMonitor } from './progress.ts';
 import { DatabaseOwnership } from './projection/index.ts';
 import { QueueCounter } from './queue-counter.ts';
 import type { Replica } from './replica.ts';
+import { ROLLOUTS_INTERVAL_MS, Rollouts } from './rollouts.ts';
 import { SAMPLE_INTERVAL_MS, SaturationMonitor } from './saturation.ts';
 import {
   Cancellations,
@@ -105,6 +106,7 @@ export class Leader {
   readonly status: StatusPublisher;
   readonly progress: ProgressMonitor;
   readonly gauges: Gauges;
+  readonly rollouts: Rollouts;
   readonly #faults: FaultAttribution;
   readonly #queue: QueueCounter;
   readonly #cancellations: Cancellations;
@@ -212,6 +214,7 @@ export class Leader {
       speeds,
       evicted: this.#evicted,
     });
+    this.rollouts = new Rollouts({ ...options, fleet, isPaused });
     this.#saturation = new SaturationMonitor(options);
     this.progress = new ProgressMonitor({
       ...options,
@@ -326,6 +329,9 @@ export class Leader {
     this.#every(SAMPLE_INTERVAL_MS, () => this.#saturation.sample());
     this.#every(PREEMPTION_INTERVAL_MS, () => {
       if (this.#database.isOwned) void this.#preemptor.run();
+    });
+    this.#every(ROLLOUTS_INTERVAL_MS, () => {
+      if (this.#database.isOwned) void this.rollouts.refresh();
     });
     this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
     void this.#queue.run();

@@ -117,6 +117,8 @@ export interface WitnessLimits {
 }
 
 export interface WarmOptions {
+  /** @internal Only for `warm`. */
+  readonly background?: BackgroundLoad | undefined;
   readonly witnessLimits?: WitnessLimits | undefined;
   /**
    * If this signal is aborted, the work stops and the call rejects with `prover_aborted`. A key continues to load if
@@ -125,6 +127,19 @@ export interface WarmOptions {
   readonly signal?: AbortSignal;
   /** Receives the completed fraction of the current phase, from 0 to 1. If the callback throws, the operation fails. */
   readonly onProgress?: (phase: ProgressPhase, fraction: number) => void;
+}
+
+/**
+ * @internal Makes the load of a key give way to proofs. The load takes no share of the threads, and fails with
+ * `overloaded` instead of waiting for memory. Until a proof has used the key, it is the first to be evicted.
+ */
+export interface BackgroundLoad {
+  /** Digests of the circuits whose keys the load must not evict. */
+  readonly kept: ReadonlySet<string>;
+  /** Receives the duration of each step of the load. The next step waits for the result. */
+  readonly giveWay: (workedMs: number) => Promise<void>;
+  /** Called if a proof has to wait for memory. The caller must then abort the load. */
+  readonly onShortage: () => void;
 }
 
 /** A value that a public signal must have. */

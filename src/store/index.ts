@@ -34,6 +34,7 @@ export { advisoryLockKey } from './advisory-locks.ts';
 export { type AuditContext, writeAudit } from './audit.ts';
 export { S3_SOCKETS_MAX, S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';
+export type { PreloadRequest, VersionWorkers } from './circuits/preloads.ts';
 export {
   type NewRegistration,
   REGISTRATION_STATUSES,

@@ -22,7 +22,7 @@ import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/internal.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
 import { Circuits } from './circuits/circuits.ts';
-import { preloadKeys } from './circuits/preload.ts';
+import { Preloader, preloadKeys } from './circuits/preload.ts';
 import { type Clock, sleep, systemClock } from './clock.ts';
 import { createWorkerHttp } from './health/http.ts';
 import { WORKER_METRICS, type WorkerMetrics } from './health/metrics.ts';
@@ -102,6 +102,7 @@ class RunningWorker implements Worker {
   readonly #link: Link;
   readonly #circuits: Circuits;
   readonly #tasks: TaskRunner;
+  readonly #preloader: Preloader;
   readonly #tester: BackendTester | undefined;
   readonly #intake: AssignmentIntake;
   readonly #reporter: Reporter;
@@ -199,6 +200,8 @@ class RunningWorker implements Worker {
               manifestDigest: fromHex(digest),
               downloadedBytes: BigInt(this.#circuits.downloadedBytes(digest)),
             })),
+        preloadResults: () => this.#preloader.results(),
+        onPreloads: (preloads) => this.#preloader.follow(preloads),
         figures: () => this.state(),
         backendProblem: () => {
           if (this.#tester?.isFailing) return 'test_failed';
@@ -274,6 +277,13 @@ class RunningWorker implements Worker {
       onLongRunning: (task) => this.#reporter.reportStart(task),
       onEnd: (task, result, expectsMore) => this.#reporter.reportResult(task, result, expectsMore),
       onStageMs: (stage, ms) => metrics.time('worker_stage_duration_seconds', ms, { stage }),
+    });
+    this.#preloader = new Preloader({
+      ...shared,
+      circuits: this.#circuits,
+      prover,
+      tasks: this.#tasks,
+      onResult: () => this.#link.announce(),
     });
     this.#intake = new AssignmentIntake({
       workerId: id,
@@ -407,6 +417,7 @@ class RunningWorker implements Worker {
     }
     this.#allowLargeDownloads.abort();
     this.#isPreloaded = true;
+    this.#preloader.start();
     if (this.#closing === undefined) this.#sample();
   }
 
@@ -477,6 +488,7 @@ class RunningWorker implements Worker {
       'the worker is shutting down and accepts no new tasks',
     );
     this.#stopPreloading.abort();
+    this.#preloader.close();
     this.#options.steps?.end();
     const testEnded = this.#tester?.close();
     const announced = this.#link.drain();

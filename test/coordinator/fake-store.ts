@@ -12,6 +12,7 @@ import type {
   CancelRequest,
   ClusterRow,
   LeasedTask,
+  PreloadRequest,
   ReadyFilter,
   ReadyKey,
   ReadyOwners,
@@ -136,6 +137,10 @@ export class FakeStore implements SchedulingStore {
   async suspendCircuit(digest: string): Promise<void> {
     const version = (await this.circuitVersions([digest])).get(digest);
     if (version !== undefined) this.versions.set(digest, { ...version, isSuspended: true });
+  }
+
+  async preloadRequests(): Promise<readonly PreloadRequest[]> {
+    return [];
   }
 
   async publishCapacity(): Promise<void> {

@@ -1,9 +1,11 @@
 /** The SDK's methods for circuits: registration, versions, keys and files. */
 import {
+  AbortScope,
   checkFormat,
   FILE_HEAD_BYTES,
   isCircuitFileKind,
   isErrorCode,
+  plural,
   readErrorData,
   type VerificationKey,
   ZkraftError,
@@ -31,13 +33,23 @@ import {
   traceOptions,
   withQuery,
 } from '../transport/transport.ts';
-import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from '../types.ts';
+import type {
+  ActivateOptions,
+  CallOptions,
+  CircuitClient,
+  CircuitFile,
+  RegisterOptions,
+  RegisterProgress,
+} from '../types.ts';
 import { type CircuitInput, exactJson, witnessText } from '../values.ts';
 
-/** Interval at which the client reads the progress of a validation. */
+/** Interval at which the client reads the progress of a validation or a preload. */
 const PROGRESS_MS = 1_000;
 /** Maximum time that an aborted call spends on cancelling its registration. */
 const CANCEL_MS = 10_000;
+
+/** Default limit on waiting for workers to load a version. A busy worker takes five times as long as an idle one. */
+const PRELOAD_MS = 1_800_000;
 
 /** Time limit of a publication, during which the gateway reads every file to check its digest. */
 const PUBLISH_MS = 600_000;
@@ -49,6 +61,21 @@ const PUBLISH_MS = 600_000;
 const QUICK_HASH_BYTES = 8 * 2 ** 20;
 
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
+
+function preloadTimeout(circuitId: string, preload: Circuit['preload'], cause: unknown): ZkraftError {
+  let problem = 'no leader has counted its workers';
+  let remedy = 'check the network with zkraft status, and try again';
+  if (preload) {
+    problem = `${plural(preload.workers_pending, 'worker')} had not loaded it`;
+    remedy = 'try again, which continues their loading';
+  }
+  if (preload?.workers_failed) {
+    problem += `, of which ${preload.workers_failed} had failed to`;
+    remedy = 'find the cause in their logs, or drain them, and try again';
+  }
+  const message = `the version of ${circuitId} was not activated, because at the timeout ${problem}`;
+  return new ZkraftError('request_timeout', message, { cause, remedy });
+}
 
 export function createCircuitClient(transport: Transport, access: FileAccess): CircuitClient {
   const pathOf = (circuitId: string, suffix = '', version?: string): string =>
@@ -102,6 +129,38 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       return digests;
     } finally {
       for (const source of sources.values()) source.close?.();
+    }
+  }
+
+  /** Has the workers load a version, and waits for them. Returns the version's whole digest. */
+  async function awaitWorkers(circuitId: string, version: string, options: ActivateOptions): Promise<string> {
+    const deadline = new AbortScope(transport.signalOf(options), options.timeoutMs ?? PRELOAD_MS);
+    const first = { ...options, signal: deadline.signal };
+    const polling = { ...first, retriesMax: options.retriesMax ?? Number.POSITIVE_INFINITY };
+    let circuit: Circuit | undefined;
+    try {
+      circuit = await client.preloadCircuitVersion(circuitId, version, first);
+      const digest = circuit.circuit_version;
+      for (;;) {
+        const preload: Circuit['preload'] = circuit.preload;
+        if (preload) options.onProgress?.({ ...preload, workers_loaded: circuit.workers_loaded });
+        if (preload?.workers_pending === 0) return digest;
+        await pause(PROGRESS_MS, deadline.signal);
+        // A request ends after an hour, or when another version is requested.
+        circuit = await client[preload === undefined ? 'preloadCircuitVersion' : 'getCircuit'](
+          circuitId,
+          digest,
+          polling,
+        );
+      }
+    } catch (cause) {
+      if (deadline.isTimedOut) throw preloadTimeout(circuitId, circuit?.preload, cause);
+      if (!deadline.signal.aborted) throw cause;
+      throw new ZkraftError('cancelled', `stopped waiting, so the version of ${circuitId} was not activated`, {
+        cause,
+      });
+    } finally {
+      deadline.release();
     }
   }
 
@@ -208,7 +267,11 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       await circuitOf({ method: 'GET', path: pathOf(id, '', version) }, options),
     suspendCircuit: async (id, options) => await change(pathOf(id, '/suspend'), options, { reason: options?.reason }),
     resumeCircuit: async (id, options) => await change(pathOf(id, '/resume', options?.version), options),
-    activateCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'activate'), options),
+    async activateCircuitVersion(id, version, options = {}) {
+      const digest = options.wait ? await awaitWorkers(id, version, options) : version;
+      return await change(versionPath(id, digest, 'activate'), options);
+    },
+    preloadCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'preload'), options),
     retireCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'retire'), options),
     deleteCircuit: async (id, options = {}) => await transport.delete(pathOf(id), 'circuit_not_found', options),
     async verificationKey(id, version, options) {

@@ -95,6 +95,17 @@ export class FairCache<V> {
     this.#entries.set(key, entry);
   }
 
+  /**
+   * Evicts entries whose keys are not in `kept`, so that `set` can add one of this size without evicting another. Returns
+   * false if that is impossible.
+   */
+  makeRoom(size: number, kept: ReadonlySet<string>): boolean {
+    const { max, sizeMax } = this.#options;
+    const hasRoom = (): boolean => this.#entries.size < max && this.#size + size <= sizeMax;
+    for (const key of this.#entries.keys()) if (!hasRoom() && !kept.has(key)) this.delete(key);
+    return hasRoom();
+  }
+
   delete(key: string): void {
     const entry = this.#entries.get(key);
     if (entry === undefined) return;

@@ -194,6 +194,12 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
           ),
         },
         { title: 'Status', cell: ({ status }) => <Status status={status} /> },
+        {
+          title: 'Workers',
+          className: 'number',
+          cell: ({ workers_loaded: loaded, preload }) =>
+            `${formatCount(loaded)} loaded${preload?.workers_pending ? `, ${formatCount(preload.workers_pending)} pending` : ''}`,
+        },
         { title: 'Added', className: 'number minor', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
         {
           title: 'Tasks',

@@ -90,7 +90,7 @@ export class Fleet {
     for (const workerId of this.#changed) {
       changedSlots += this.index.get(workerId)?.freeSlots ?? 0;
       const worker = this.#options.replica.state.workers.get(workerId);
-      if (worker !== undefined && this.#isEligible(worker)) this.index.set(this.#viewOf(worker));
+      if (worker !== undefined && this.isEligible(worker)) this.index.set(this.#viewOf(worker));
       else this.index.delete(workerId);
     }
     this.#changed.clear();
@@ -153,13 +153,18 @@ export class Fleet {
     this.touch(worker.id);
   }
 
+  /** Returns the digests of the circuits that a worker is known to have on its disk, and in its memory. */
+  circuitsOf(worker: Worker): Pick<WorkerView, 'cachedCircuits' | 'loadedCircuits'> {
+    return this.#observed(worker);
+  }
+
   forget(workerId: string): void {
     this.#disconnectedMs.delete(workerId);
   }
 
   /** Returns the workers that are eligible for tasks, including busy and reconnecting workers, in a stable order. */
   eligible(): Worker[] {
-    return [...this.#options.replica.state.workers.values()].filter((worker) => this.#isEligible(worker));
+    return [...this.#options.replica.state.workers.values()].filter((worker) => this.isEligible(worker));
   }
 
   /** Builds a view of each eligible worker, which costs much more than `eligible`. */
@@ -188,7 +193,7 @@ export class Fleet {
   *#able(task: TaskView): Generator<Worker> {
     const { replica, policy } = this.#options;
     for (const worker of replica.state.workers.values())
-      if (policy.canRun(task, worker) && this.#isEligible(worker)) yield worker;
+      if (policy.canRun(task, worker) && this.isEligible(worker)) yield worker;
   }
 
   #admits(worker: Worker, task: TaskView): boolean {
@@ -210,7 +215,8 @@ export class Fleet {
     );
   }
 
-  #isEligible(worker: Worker): boolean {
+  /** Returns whether a worker can receive tasks, at once or after it has reconnected. */
+  isEligible(worker: Worker): boolean {
     const { replica, policy } = this.#options;
     if (isDraining(replica.state, worker) || isQuarantined(replica.state, worker.id)) return false;
     return policy.versionProblem(worker) === undefined && !this.#isAbsent(worker.id);

@@ -1,22 +1,28 @@
 /**
  * Streams circuit artifacts to workers with backpressure. A worker can resume a download from any byte offset.
  *
- * A worker may download the files of built-in circuits and of circuits for which it holds a lease. The lease is checked
- * only when a download starts. For a file in S3, the worker receives a presigned URL instead of the content. The worker
- * verifies each file's digest. Concurrent downloads are limited in total, per identity and per owner.
+ * A worker may download the files of built-in circuits, of circuits for which it holds a lease, and of the versions that
+ * it is asked to preload. That is checked only when a download starts. For a file in S3, the worker receives a presigned
+ * URL instead of the content. The worker verifies each file's digest. Concurrent downloads are limited in total, per
+ * identity and per owner.
  */
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { FairCache, type Grant, SharedResource, toHex, withRoomForBuffers, ZkraftError } from '../../common/index.ts';
 import { type FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
 import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/internal.ts';
+import type { ScheduledVersion } from '../../store/index.ts';
 import { type CoordinatorState, identityOf, isLive, tasksOf } from '../state/index.ts';
 import { checkCount, checkDigest } from './requests.ts';
 
 export type ArtifactCall = ServerWritableStream<FetchArtifactRequest, FetchArtifactResponse>;
 
+type Preloaded = Pick<ScheduledVersion, 'digest' | 'owner'>;
+
 const MANIFESTS_MAX = 1_024;
 const DOWNLOADS_MAX = 64;
+/** The part of `DOWNLOADS_MAX` that preloads can take. They do not count against the downloads for their owner's tasks. */
+const PRELOADS_MAX = 16;
 const DOWNLOADS_PER_WORKER_MAX = 8;
 /** Limit for all workers that share a certificate. */
 const DOWNLOADS_PER_IDENTITY_MAX = 32;
@@ -33,14 +39,17 @@ export class ArtifactSender {
   /** Digests of the files that are needed for proving, by manifest digest. */
   readonly #files = new FairCache<readonly string[]>({ max: MANIFESTS_MAX });
   readonly #perIdentity = new Map<string, number>();
-  readonly #perOwner = new SharedResource({ total: DOWNLOADS_MAX, unit: 'downloads' });
+  readonly #perOwner = {
+    tasks: new SharedResource({ total: DOWNLOADS_MAX, unit: 'downloads' }),
+    preloads: new SharedResource({ total: PRELOADS_MAX, unit: 'downloads' }),
+  };
   #running = 0;
 
   constructor(artifacts: ArtifactStore) {
     this.#artifacts = artifacts;
   }
 
-  async send(call: ArtifactCall, state: CoordinatorState): Promise<void> {
+  async send(call: ArtifactCall, state: CoordinatorState, preloads: readonly Preloaded[] = []): Promise<void> {
     const { workerId } = call.request;
     const digest = toHex(checkDigest(call.request.digest, 'digest'));
     const offset = checkCount(call.request.offset, 'offset');
@@ -61,13 +70,13 @@ export class ArtifactSender {
     this.#perIdentity.set(identity, active + 1);
     let grant: Grant | undefined;
     try {
-      const owner = await this.#authorize(state, workerId, digest);
-      if (owner !== undefined && !this.#perOwner.hasRoom(owner))
-        throw new ZkraftError('overloaded', "too many concurrent downloads for one owner's tasks", {
+      const use = await this.#authorize(state, workerId, digest, preloads);
+      if (use && !this.#perOwner[use.purpose].hasRoom(use.owner))
+        throw new ZkraftError('overloaded', `too many concurrent downloads for one owner's ${use.purpose}`, {
           remedy: 'retry later',
         });
-      if (owner !== undefined) grant = this.#perOwner.acquire(owner);
-      await this.#send(call, digest, offset, owner);
+      grant = use && this.#perOwner[use.purpose].acquire(use.owner);
+      await this.#send(call, digest, offset, use?.owner);
     } finally {
       grant?.release();
       this.#running -= 1;
@@ -77,14 +86,22 @@ export class ArtifactSender {
     }
   }
 
-  /** Returns the owner whose task needs the file, or undefined for a built-in circuit that no task needs yet. */
-  async #authorize(state: CoordinatorState, workerId: string, digest: string): Promise<string | undefined> {
+  /** Returns for whom and what the worker needs the file, or undefined for a built-in circuit that no task needs yet. */
+  async #authorize(
+    state: CoordinatorState,
+    workerId: string,
+    digest: string,
+    preloads: readonly Preloaded[],
+  ): Promise<{ readonly owner: string; readonly purpose: 'tasks' | 'preloads' } | undefined> {
     const tasks = tasksOf(state, workerId);
     for (const [version, owner] of new Map(tasks.filter(isLive).map(({ spec }) => [spec.circuitDigest, spec.owner]))) {
-      if (await this.#belongsTo(version, digest)) return owner;
+      if (await this.#belongsTo(version, digest)) return { owner, purpose: 'tasks' };
     }
     for (const builtIn of await this.#artifacts.circuits.list()) {
       if (await this.#belongsTo(builtIn.digest, digest)) return undefined;
+    }
+    for (const { digest: version, owner = '' } of preloads) {
+      if (await this.#belongsTo(version, digest)) return { owner, purpose: 'preloads' };
     }
     throw new ZkraftError('forbidden', `worker ${workerId} holds no lease for a circuit that needs file ${digest}`, {
       field: 'digest',

@@ -27,6 +27,7 @@ import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { BackendProblems } from '../backend-problems.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
+import type { Rollouts } from '../rollouts.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler } from '../scheduler/index.ts';
 import {
   allowedSlots,
@@ -67,6 +68,7 @@ export interface LeaderContext {
   readonly scheduler: Scheduler;
   readonly fleet: Fleet;
   readonly reports: Reports;
+  readonly rollouts: Pick<Rollouts, 'exchange' | 'versionsFor'>;
   readonly status: {
     readonly backendProblems: BackendProblems;
     recordUsage(workerId: string, usage: WorkerFigures | undefined): void;
@@ -326,6 +328,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     leader.status.recordUsage(worker.id, readUsage(request.usage));
     leader.status.recordPreparations(worker, checkPreparations(request.preparations));
     leader.status.backendProblems.record(worker, request.backendProblem);
+    const preloads = leader.rollouts.exchange(worker, request.preloadResults);
     const drop: LeaseRef[] = [];
     for (const lease of held) {
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);
@@ -351,6 +354,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       drop: drop.map(toWire),
       followerAddresses: followerAddresses(replica),
       condition: conditionFor(leader, worker.id),
+      preloads,
     };
   }
 
@@ -399,7 +403,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     call.on('error', () => {});
     const send = async () => {
       const caller = callerOf(call);
-      const { replica } = requireLeading();
+      const { replica, rollouts } = requireLeading();
       requireWorkerId(replica.state, caller, call.request.workerId);
       const worker = replica.state.workers.get(checkWorkerId(call.request.workerId));
       requireKey(worker, caller.keyHash);
@@ -410,7 +414,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
         );
       }
       requireNotQuarantined(replica, worker.id, worker.identity);
-      await artifacts.send(call, replica.state);
+      await artifacts.send(call, replica.state, rollouts.versionsFor(worker));
       metrics.add('coordinator_rpc_total', { method: 'FetchArtifact', code: 'ok' });
     };
     send().catch((thrown: unknown) => call.emit('error', recordError('FetchArtifact', thrown)));

@@ -241,6 +241,26 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   );
 
   api.post(
+    '/circuits/:id/versions/:digest/preload',
+    {
+      config: { scope: 'circuits', addsToLogs: true },
+      schema: {
+        operationId: 'preloadCircuitVersion',
+        summary: 'Ask the workers that serve a circuit to load a version',
+        description: `Activate the version when preload.workers_pending is 0. ${BUILT_IN_NOTE}`,
+        tags,
+        params: schemas.versionParams,
+        querystring: noQuery,
+        response: {
+          200: schemas.circuitResponse,
+          ...errors('circuit_suspended', 'circuit_retired', 'storage_quota_exceeded'),
+        },
+      },
+    },
+    (request) => change(request, request.params.digest, (version, by) => store.preload(version, by)),
+  );
+
+  api.post(
     '/circuits/:id/versions/:digest/retire',
     {
       config: { scope: 'circuits' },
@@ -316,12 +336,21 @@ const describeVersion = (version: VersionSummary) => ({
   ...setupStatusOf(version),
   verification_key_id: version.verificationKeyId,
   created_at: version.createdAt.toISOString(),
+  workers_loaded: version.workersLoaded,
+  ...(version.preload !== undefined && {
+    preload: version.preload && {
+      workers_pending: version.preload.pending,
+      workers_failed: version.preload.failed,
+      workers_without_room: version.preload.withoutRoom,
+    },
+  }),
 });
 
 /** Builds the JSON description of a circuit version. Entries of `versions` for other circuits are ignored. */
 function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSummary[]): schemas.CircuitJson {
   const { circuitId, owner, manifest, cost, suspendedReason, timeoutMs } = circuit;
   const { zkey, wasm, r1cs, vkey } = manifest.files;
+  const summary = versions.find(({ digest }) => digest === circuit.digest);
   const bound = publicInputPositions(manifest);
   const domainSize = domainSizeOf({ constraints: manifest.constraints, publics: manifest.publicSignals.length });
   const inputs = listInputs(manifest)?.map(({ name, length, dimensions, position }) => ({
@@ -334,7 +363,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     circuit_id: circuitId,
     circuit_type: manifest.circuitType,
     built_in: owner === undefined,
-    ...describeVersion({ ...manifest, ...circuit, verificationKeyId: vkey.digest }),
+    ...describeVersion({ workersLoaded: 0, ...summary, ...manifest, ...circuit, verificationKeyId: vkey.digest }),
     ...(suspendedReason !== undefined && { suspended_reason: suspendedReason }),
     ...(manifest.depth !== undefined && { depth: manifest.depth }),
     proof_system: manifest.proofSystem,

@@ -9,6 +9,7 @@
 import { timerMs, ZkraftError } from '../../common/core/index.ts';
 import { abortedError, closedError, queueFullError, throwIfAborted, timeoutError } from '../threads/errors.ts';
 import { allowManyListeners, type Executor } from '../threads/executor.ts';
+import type { BackgroundLoad } from '../types.ts';
 import { estimateWitnessBytes, isLargeCalculator, withCodeBytes } from '../witness/limits.ts';
 import { collectGarbage } from '../witness/node-host.ts';
 import { type Arrival, divideThreads, eligible, type Room } from './policy.ts';
@@ -48,6 +49,8 @@ export interface WaitOptions {
    * of the other jobs.
    */
   readonly isAssist?: boolean | undefined;
+  /** Set for a job that runs like one with `isAssist`, but only on spare memory, and never waits. */
+  readonly background?: BackgroundLoad | undefined;
 }
 
 /** The memory for one running proof of a job. A job ends when its last reservation is released. */
@@ -63,6 +66,7 @@ export class Job<Space = unknown> implements Arrival {
   readonly owner: string | undefined;
   readonly request: JobRequest<Space>;
   readonly isAssist: boolean;
+  readonly background: BackgroundLoad | undefined;
   /** Number of threads that the job could use. Change it with `Scheduler.demand`. */
   demand: number;
   /** Number of threads that the job may use now. Calls that are already running can exceed it. */
@@ -72,9 +76,10 @@ export class Job<Space = unknown> implements Arrival {
   queueMs = 0;
   #listeners: (() => void)[] = [];
 
-  constructor(number: number, request: JobRequest<Space>, isAssist = false) {
+  constructor(number: number, request: JobRequest<Space>, { isAssist = false, background }: WaitOptions) {
     this.number = number;
-    this.isAssist = isAssist;
+    this.isAssist = isAssist || background !== undefined;
+    this.background = background;
     this.owner = request.circuit.owner;
     this.request = request;
     this.demand = request.threads ?? 1;
@@ -151,9 +156,14 @@ export class Scheduler {
     const { signal, timeoutMs = Number.POSITIVE_INFINITY, accepted } = options;
     throwIfAborted(signal);
     if (this.#isClosed) throw closedError();
-    const job = new Job(this.#arrivals, request, options.isAssist);
+    const job = new Job(this.#arrivals, request, options);
     this.#arrivals += 1;
     if (calculatorLimit(request.circuit) > this.memoryBytesMax) throw this.#tooLargeError(job);
+    if (job.background) {
+      const reservation = this.#isShortOfMemory() ? undefined : this.#reserve(job);
+      if (reservation) return reservation;
+      throw new ZkraftError('overloaded', `the prover has no spare memory for the key of ${request.circuit.circuitId}`);
+    }
     const queuedAtMs = performance.now();
     return await new Promise((resolve, reject) => {
       let timer: NodeJS.Timeout | undefined;
@@ -248,7 +258,13 @@ export class Scheduler {
       return true;
     }
     if (isIdle) void this.#replace();
+    if (this.#isShortOfMemory()) for (const { background } of this.#running) background?.onShortage();
     return false;
+  }
+
+  /** Returns whether a job waits although it could have a thread. */
+  #isShortOfMemory(): boolean {
+    return this.waiting > 0 && this.sharing < this.jobsMax;
   }
 
   #reserve<Space>(job: Job<Space>): Reservation<Space> | undefined {
@@ -262,10 +278,10 @@ export class Scheduler {
       const { sizeBytes, usedBytes, idleBytes } = this.memories;
       const unneededBytes = sizeBytes - usedBytes + idleBytes + this.#idleCodeBytes(circuit.digest);
       const isWorthReplacing = unneededBytes >= Math.max(-room.bytes, this.memoryBytesMax / 4);
-      if (isWorthReplacing) this.#isReplacementDue = true;
+      if (isWorthReplacing && !job.background) this.#isReplacementDue = true;
       return undefined;
     }
-    const space = allocate(room, this.memoryBytesMax - limit);
+    const space = allocate(job.background ? { ...room, bytes: room.spareBytes } : room, this.memoryBytesMax - limit);
     if (space === undefined) return undefined;
     if (job.reservations === 0) this.#running.push(job);
     job.reservations += 1;

@@ -8,6 +8,7 @@
 
 import { type ServiceExit, VERSION } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
+import type { VersionWorkers } from '../circuits/preloads.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
@@ -178,6 +179,8 @@ export interface ServiceReport {
   readonly error?: string | undefined;
   /** The leader's list of the circuits that workers are downloading or loading for a task, by `WORKER/DIGEST`. */
   readonly preparations?: Record<string, Preparation> | undefined;
+  /** The leader's counts of the workers that have each circuit version, by digest. */
+  readonly versionWorkers?: Record<string, VersionWorkers> | undefined;
   /** What a gateway offers for validating circuits. */
   readonly validation?: ValidationCapacity;
 }
@@ -436,7 +439,7 @@ const IS_SINGLE_PARTY = sql`manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'si
 const arrayOf = (query: Sql): Sql => sql`(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
 
 const SERVICES = sql`ARRAY(
-  SELECT (report - 'preparations') || jsonb_build_object(
+  SELECT (report - 'preparations' - 'versionWorkers') || jsonb_build_object(
     'ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
     'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
   FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services`;

@@ -14,6 +14,7 @@ import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { type PlannedFile, requireRoom } from '../storage.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { needsRepair } from './blobs/damage.ts';
+import { requestPreload } from './preloads.ts';
 import {
   audit,
   auditRejections,
@@ -358,6 +359,7 @@ async function finish(
   const isFirst = !(await hasDefault(run, circuit));
   const activated = isFirst || (isNew && !isStaged && !(await hasInactiveKey(run, circuit, digest)));
   if (activated) await (isFirst ? createCircuit : setDefault)(run, circuit, digest);
+  if (isNew || isStaged) await requestPreload(run, digest);
   const verb = request.baseDigest === undefined ? 'add' : 'set_key';
   await audit(run, circuit, verb, by, { registration_id: id, circuit_version: digest, activated });
   const rows = await run(sql<RegistrationColumns>`

@@ -19,6 +19,7 @@ import { ago } from '../clock.ts';
 import type { Database } from '../database.ts';
 import { param, type Run, type Sql, sql } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
+import { requestPreload, WORKER_COLUMNS, type WorkerColumns, type WorkerSummary, workerSummaryOf } from './preloads.ts';
 
 /** A circuit's identity. A built-in circuit has no owner. */
 export interface CircuitName {
@@ -46,7 +47,8 @@ export interface CircuitVersion extends ScheduledVersion {
 }
 
 export interface VersionSummary
-  extends Pick<CircuitVersion, 'owner' | 'circuitId' | 'digest' | 'status' | 'isDefault' | 'createdAt'> {
+  extends Pick<CircuitVersion, 'owner' | 'circuitId' | 'digest' | 'status' | 'isDefault' | 'createdAt'>,
+    WorkerSummary {
   readonly trustedSetup: PinnedCircuit['manifest']['trustedSetup'];
   readonly ptauFile?: string;
   readonly ptauDigest?: string;
@@ -86,7 +88,7 @@ interface VersionColumns extends StateColumns {
 const selectVersions = (condition: Sql) => sql<VersionColumns>`
 SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms FROM circuit_versions WHERE ${condition}`;
 
-interface SummaryColumns extends StateColumns {
+interface SummaryColumns extends StateColumns, WorkerColumns {
   setup: VersionSummary['trustedSetup'];
   ptau: string | null;
   ptau_digest: string | null;
@@ -101,6 +103,9 @@ export type DigestColumn = { digest: Buffer };
  */
 const IS_ADDED_AGAIN = sql`EXISTS (
   SELECT FROM circuit_registrations WHERE owner = v.owner AND finished_at > v.retired_at AND version_digest = v.digest)`;
+
+const ADD_AGAIN =
+  'add its files again with zkraft circuits add ID --stage and --zkey or --from, and then repeat the activation';
 
 const releaseOneVersion = (graceMs: number): Sql => sql`
 WITH released AS (
@@ -212,7 +217,7 @@ export class CircuitStore implements CircuitRegistry {
       'listing circuit versions',
       sql<SummaryColumns>`
         SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest ->> 'ptauFile' AS ptau,
-          manifest ->> 'ptauDigest' AS ptau_digest, manifest #>> '{files,vkey,digest}' AS vkey
+          manifest ->> 'ptauDigest' AS ptau_digest, manifest #>> '{files,vkey,digest}' AS vkey, ${WORKER_COLUMNS}
         FROM circuit_versions WHERE (owner, circuit_id) IN (SELECT * FROM unnest(${owners}::text[], ${circuitIds}::text[]))
         ORDER BY created_at DESC, digest`,
     );
@@ -222,6 +227,7 @@ export class CircuitStore implements CircuitRegistry {
       ...(row.ptau !== null && { ptauFile: row.ptau }),
       ...(row.ptau_digest !== null && { ptauDigest: row.ptau_digest }),
       verificationKeyId: row.vkey,
+      ...workerSummaryOf(row),
     }));
   }
 
@@ -278,12 +284,22 @@ export class CircuitStore implements CircuitRegistry {
           UPDATE circuit_versions v SET retired_at = NULL
           WHERE digest = ${fromHex(version.digest)} AND has_files AND ${IS_ADDED_AGAIN}`);
       }
-      await requireReady(
-        run,
-        version.digest,
-        'add its files again with zkraft circuits add ID --stage and --zkey or --from, and then repeat the activation',
-      );
-      return setDefault(run, version, version.digest);
+      await requireReady(run, version.digest, ADD_AGAIN);
+      const changed = await setDefault(run, version, version.digest);
+      if (changed.length > 0) await requestPreload(run, version.digest);
+      return changed;
+    });
+  }
+
+  /** Asks the workers that serve a circuit to load one of its versions. Rejects as `activate` does. */
+  preload(version: CircuitVersion, by: AuditContext): Promise<void> {
+    const digest = fromHex(version.digest);
+    return this.#change(version, 'preload', by, async (run) => {
+      const [addedAgain] = await run(sql`
+        SELECT FROM circuit_versions v WHERE digest = ${digest} AND has_files AND suspended_reason IS NULL AND ${IS_ADDED_AGAIN}`);
+      if (!addedAgain) await requireReady(run, version.digest, ADD_AGAIN);
+      await requestPreload(run, version.digest);
+      return [{ digest: Buffer.from(digest) }];
     });
   }
 
@@ -442,7 +458,9 @@ export async function requireReady(run: Run, digest: string, ifRetired?: string)
 
 const pinnedOf = ({ circuitId, digest, manifest }: CircuitVersion): PinnedCircuit => ({ circuitId, digest, manifest });
 
-const stateOf = (row: StateColumns): Omit<VersionSummary, 'trustedSetup' | 'verificationKeyId'> => ({
+const stateOf = (
+  row: StateColumns,
+): Omit<VersionSummary, 'trustedSetup' | 'verificationKeyId' | keyof WorkerSummary> => ({
   ...(row.owner !== BUILT_IN && { owner: row.owner }),
   circuitId: row.circuit_id,
   digest: toHex(row.digest),

@@ -14,6 +14,7 @@ import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import { bytesArray, plainArray, textArray, timeArray, unnest } from '../arrays.ts';
 import { type AuditContext, auditChanged } from '../audit.ts';
 import { suspectFilesOfTasks } from '../circuits/blobs/damage.ts';
+import { type PreloadRequest, readPreloadRequests } from '../circuits/preloads.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import { databaseTime } from '../clock.ts';
 import type { Database } from '../database.ts';
@@ -561,6 +562,11 @@ export class PgSchedulingStore {
   /** Returns circuit versions of any owner and status by digest. Unknown digests are omitted. */
   circuitVersions(digests: readonly string[]): Promise<ReadonlyMap<string, ScheduledVersion>> {
     return this.#circuits.byDigests(digests);
+  }
+
+  /** Returns the circuit versions that workers should load in advance. */
+  preloadRequests(): Promise<readonly PreloadRequest[]> {
+    return readPreloadRequests(this.#database.runner('reading the circuit versions to preload'));
   }
 
   /** Suspends one circuit version and writes an audit row. Does nothing if the version is already suspended. */

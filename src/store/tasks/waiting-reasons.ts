@@ -58,14 +58,18 @@ interface Waiting {
   hasLeader: boolean;
 }
 
+/** Selects a field of the leader's `ServiceReport`, or null if there is no recent one. */
+export const leaderReport = (field: 'preparations' | 'versionWorkers'): Sql => sql`(
+  SELECT report -> '${raw(field)}' FROM service_reports
+  WHERE role = 'coordinator' AND updated_at > now() - interval '6 s' AND report @> '{"isLeader": true}'
+  ORDER BY updated_at DESC LIMIT 1)`;
+
 /**
  * A column for a query on `tasks`, which `waitOf` also reads: the download or load for which an assigned task
  * waits, from the leader's report.
  */
-export const PREPARATION_COLUMN = sql`CASE WHEN status = 'assigned' THEN (
-  SELECT report -> 'preparations' FROM service_reports
-  WHERE role = 'coordinator' AND updated_at > now() - interval '6 s' AND report @> '{"isLeader": true}'
-  ORDER BY updated_at DESC LIMIT 1) -> (worker_id || '/' || encode(circuit_digest, 'hex')) END AS preparation`;
+export const PREPARATION_COLUMN = sql`CASE WHEN status = 'assigned' 
+  THEN ${leaderReport('preparations')} -> (worker_id || '/' || encode(circuit_digest, 'hex')) END AS preparation`;
 
 /** A worker's progress in downloading a circuit. Once it has all bytes, it is loading the circuit. */
 export type Preparation = { workerId: string; downloadedBytes: number; totalBytes: number };

@@ -4,16 +4,18 @@
  * A worker never generates or chooses a proving key. The assignment identifies a manifest by digest, the manifest
  * identifies each file by digest, and every file is verified before use. Tasks that need the same circuit share one
  * load operation, and each owner's circuits are loaded one at a time. If its tasks are cancelled, a load continues for
- * later tasks, but only until a task waits for another circuit.
+ * later tasks, but only until a task waits for another circuit. So does a preload.
  */
 import { setMaxListeners } from 'node:events';
 import { buffer } from 'node:stream/consumers';
 import {
+  type AbortScope,
   type BackoffOptions,
   diskFailure,
   FairCache,
   fromHex,
   type Logger,
+  UNUSED_MS,
   untilAborted,
   ZkraftError,
 } from '../../common/index.ts';
@@ -29,7 +31,7 @@ import {
   provingFiles,
   verifyBlob,
 } from '../../prover/internal.ts';
-import type { CircuitArtifacts } from '../../prover/types.ts';
+import type { BackgroundLoad, CircuitArtifacts } from '../../prover/types.ts';
 import type { Clock } from '../clock.ts';
 import type { CircuitName } from '../link/assignment.ts';
 import type { Connection } from '../link/connection.ts';
@@ -88,6 +90,8 @@ interface Load {
   readonly stop: AbortController;
   /** Digests of the files that the load already has. */
   readonly fetched: Set<string>;
+  /** Set if a preload started the load. It holds the disk space, and pauses the download with this function. */
+  readonly giveWay: BackgroundLoad['giveWay'] | undefined;
 }
 
 export class Circuits {
@@ -108,12 +112,16 @@ export class Circuits {
   readonly #ownerLoads = new Map<string, Promise<void>>();
   /** The circuit of each pending call to `get`. */
   readonly #wanted = new Set<{ readonly digest: string }>();
+  /** The circuits that `get` has been asked for recently. */
+  readonly #used: FairCache<true>;
+  #preload: { readonly digest: string; readonly stop: AbortScope } | undefined;
   readonly #stop = new AbortController();
 
   constructor(options: CircuitsOptions) {
     this.#options = options;
     this.#described = new FairCache({ max: options.loadedMax });
     this.#loaded = new FairCache({ max: options.loadedMax, sizeMax: LOADED_BYTES_MAX });
+    this.#used = new FairCache({ max: ADVERTISED_MAX, ttlMs: UNUSED_MS, now: () => options.clock.nowMs() });
     this.#disk = new DiskCache(options.cacheBytesMax, (digest) => this.#remove(digest));
     setMaxListeners(0, this.#stop.signal);
   }
@@ -147,6 +155,11 @@ export class Circuits {
       .entries()
       .reverse()
       .map(([digest, { circuitId }]) => ({ circuitId, manifestDigest: fromHex(digest) }));
+  }
+
+  /** Returns the digests of the circuits that are in use: those that `get` was asked for in the last `UNUSED_MS`. */
+  usedCircuits(): string[] {
+    return this.#used.keys();
   }
 
   /** Returns how many bytes of its proving files the worker has, for a circuit that a caller has asked to `get`. */
@@ -195,14 +208,13 @@ export class Circuits {
     }
     const wanted = { digest };
     this.#wanted.add(wanted);
+    this.#used.set(digest, true, description.manifest.owner);
     try {
       await this.#yieldToPreload(description, signal);
       this.#stopUnwantedLoads();
       await this.#disk.reserve(description.files, signal, description.manifest.owner);
       signal.throwIfAborted();
-      const size = Math.min(LOADED_BYTES_MAX, (description.manifest.files.wasm?.bytes ?? 0) + 1);
-      const load = () =>
-        shared(this.#loaded, digest, () => this.#loadInTurn(description), description.manifest.owner, size);
+      const load = () => this.#loadShared(description);
       const loading = load();
       const circuit = await untilAborted(loading, signal);
       if (!hasKeyChanged(circuit)) return circuit;
@@ -213,6 +225,35 @@ export class Circuits {
       this.#wanted.delete(wanted);
       this.#stopUnwantedLoads();
     }
+  }
+
+  /**
+   * Like `get`, for a circuit that no task needs yet. It evicts none of the `kept` circuits, and returns undefined if the
+   * disk cache has no room beside them. If a task waits for another circuit, `stop` is aborted with `cancelled`. The
+   * caller must abort it after use, and before the next preload.
+   */
+  async preload(
+    digest: string,
+    { kept, giveWay }: Pick<BackgroundLoad, 'kept' | 'giveWay'>,
+    stop: AbortScope,
+  ): Promise<CircuitArtifacts | undefined> {
+    const { signal } = stop;
+    const description = await this.#description(digest, signal);
+    const end = (): void => {
+      this.#preload = undefined;
+      for (const load of this.#loads) if (load.giveWay) this.#stopIfUnwanted(load);
+    };
+    signal.throwIfAborted();
+    signal.addEventListener('abort', end, { once: true });
+    this.#preload = { digest, stop };
+    this.#stopUnwantedLoads();
+    const keptFiles = this.#cached.entries().flatMap(([version, { files }]) => (kept.has(version) ? files : []));
+    if (!(await this.#disk.reserveSpare(description.files, keptFiles, signal, description.manifest.owner)))
+      return undefined;
+    signal.throwIfAborted();
+    const canStay = this.#loaded.get(digest) !== undefined || this.#loaded.makeRoom(loadedSize(description), kept);
+    const loading = canStay ? this.#loadShared(description, giveWay) : this.#loadInTurn(description, giveWay);
+    return await untilAborted(loading, signal);
   }
 
   close(): void {
@@ -230,16 +271,19 @@ export class Circuits {
 
   /** Stops the loads that no task waits for, if they could take bandwidth or disk space from one that a task needs. */
   #stopUnwantedLoads(): void {
-    if (this.#loads.size === 0) return;
+    if (this.#loads.size === 0 && this.#preload === undefined) return;
     const wanted = new Set([...this.#wanted].map(({ digest }) => digest));
     const loading = new Set([...this.#loads].map(({ digest }) => digest));
     const isLoaded = (digest: string): boolean => !loading.has(digest) && this.#loaded.get(digest) !== undefined;
     if ([...wanted].every(isLoaded)) return;
-    for (const { digest, stop } of this.#loads) {
-      if (wanted.has(digest)) continue;
-      this.#loaded.delete(digest);
-      stop.abort(new ZkraftError('cancelled', 'no task needs the circuit'));
-    }
+    for (const load of this.#loads) this.#stopIfUnwanted(load);
+    if (this.#preload && !wanted.has(this.#preload.digest)) this.#preload.stop.abort(unwantedError());
+  }
+
+  #stopIfUnwanted({ digest, stop }: Load): void {
+    if ([...this.#wanted].some((wanted) => wanted.digest === digest)) return;
+    this.#loaded.delete(digest);
+    stop.abort(unwantedError());
   }
 
   #description(digest: string, signal: AbortSignal): Promise<Description> {
@@ -258,10 +302,17 @@ export class Circuits {
     return description;
   }
 
-  /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. */
-  #loadInTurn(description: Description): Promise<CircuitArtifacts> {
+  /** Returns the loaded circuit, or joins or starts its load. */
+  #loadShared(description: Description, giveWay?: Load['giveWay']): Promise<CircuitArtifacts> {
     const { digest, manifest } = description;
-    const load = { digest, stop: new AbortController(), fetched: new Set<string>() };
+    const start = () => this.#loadInTurn(description, giveWay);
+    return shared(this.#loaded, digest, start, manifest.owner, loadedSize(description));
+  }
+
+  /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. */
+  #loadInTurn(description: Description, giveWay: Load['giveWay']): Promise<CircuitArtifacts> {
+    const { digest, manifest } = description;
+    const load = { digest, stop: new AbortController(), fetched: new Set<string>(), giveWay };
     this.#loads.add(load);
     const queue = manifest.owner ?? `built-in ${digest}`;
     const earlier = this.#ownerLoads.get(queue) ?? Promise.resolve();
@@ -277,7 +328,8 @@ export class Circuits {
     return loading;
   }
 
-  async #load(description: Description, { stop: { signal }, fetched }: Load): Promise<CircuitArtifacts> {
+  async #load(description: Description, load: Load): Promise<CircuitArtifacts> {
+    const { signal } = load.stop;
     signal.throwIfAborted();
     const { artifacts, loadCircuit, clock } = this.#options;
     const { blobs } = artifacts;
@@ -287,8 +339,8 @@ export class Circuits {
       // A download verifies the key, so only a key that was already in the cache has to be hashed by the load.
       const isKeyVerified = !(await blobs.has(manifest.files.zkey.digest));
       for (const file of provingFiles(manifest)) {
-        const content = await this.#fetchShared(file, signal);
-        fetched.add(file.digest);
+        const content = await this.#fetchShared(file, load);
+        load.fetched.add(file.digest);
         if (content) uncached.set(file.digest, content);
       }
       const downloadedAtMs = clock.nowMs();
@@ -299,7 +351,8 @@ export class Circuits {
     // The load operation reserves the files separately, because loading continues if the waiting tasks are cancelled.
     const reservation = new AbortController();
     try {
-      await untilAborted(this.#disk.reserve(description.files, reservation.signal, manifest.owner), signal);
+      if (load.giveWay === undefined)
+        await untilAborted(this.#disk.reserve(description.files, reservation.signal, manifest.owner), signal);
       // Ignore a failure, because the manifest is also in memory.
       await blobs.put(manifestBytes).catch(() => {});
       const circuit = await fetchAndLoad().catch(async (thrown) => {
@@ -314,9 +367,10 @@ export class Circuits {
     }
   }
 
-  async #fetchShared(file: ManifestFile, signal: AbortSignal): Promise<Uint8Array | undefined> {
+  async #fetchShared(file: ManifestFile, load: Load): Promise<Uint8Array | undefined> {
+    const { signal } = load.stop;
     const fetch = () =>
-      this.#fetchFile(file, signal).finally(() => {
+      this.#fetchFile(file, load).finally(() => {
         this.#downloads.delete(file.digest);
         this.#received.delete(file.digest);
       });
@@ -332,8 +386,8 @@ export class Circuits {
   }
 
   /** Downloads a file unless it is cached. Returns the content only if the file could not be written to the cache. */
-  async #fetchFile(file: ManifestFile, signal: AbortSignal): Promise<Uint8Array | undefined> {
-    const { artifacts, logger, onFetched } = this.#options;
+  async #fetchFile(file: ManifestFile, { stop: { signal }, giveWay }: Load): Promise<Uint8Array | undefined> {
+    const { artifacts, clock, logger, onFetched } = this.#options;
     if (await artifacts.blobs.has(file.digest)) return undefined;
     const received = this.#received;
     let startOffset = 0;
@@ -342,10 +396,13 @@ export class Circuits {
       received.set(file.digest, offset);
       if (offset > 0) logger.info({ digest: file.digest, offset }, 'resuming the download of a circuit file');
       let bytes = offset;
+      let resumedMs = clock.nowMs();
       for await (const chunk of from(offset)) {
         bytes += chunk.length;
         received.set(file.digest, bytes);
         yield chunk;
+        await giveWay?.(clock.nowMs() - resumedMs);
+        resumedMs = clock.nowMs();
       }
     };
     try {
@@ -435,6 +492,12 @@ function shared<T>(
   }
   return result;
 }
+
+const unwantedError = (): ZkraftError => new ZkraftError('cancelled', 'no task needs the circuit');
+
+/** Returns the part of `LOADED_BYTES_MAX` that a loaded circuit takes. */
+const loadedSize = ({ manifest }: Description): number =>
+  Math.min(LOADED_BYTES_MAX, (manifest.files.wasm?.bytes ?? 0) + 1);
 
 function describe(digest: string, manifestBytes: Uint8Array): Description {
   const manifest = parseManifest(manifestBytes);

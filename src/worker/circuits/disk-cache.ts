@@ -10,12 +10,18 @@ interface StoredFile extends ManifestFile {
   readonly usedMs: number;
 }
 
+interface Reservation {
+  readonly files: readonly ManifestFile[];
+  /** The owner towards whose half of the cache the files count. */
+  readonly owner: string | undefined;
+}
+
 export class DiskCache {
   readonly #bytesMax: number;
   readonly #remove: (digest: string) => Promise<void>;
   /** The files that are stored or have space reserved, from least to most recently used. */
   readonly #files = new Map<string, StoredFile>();
-  readonly #reservations = new Set<{ readonly files: readonly ManifestFile[]; readonly owner: string | undefined }>();
+  readonly #reservations = new Set<Reservation>();
   readonly #events = new EventEmitter().setMaxListeners(0);
   #bytes = 0;
   #removals: Promise<void> = Promise.resolve();
@@ -46,17 +52,40 @@ export class DiskCache {
     while (!signal.aborted && !this.#hasRoom(files, owner)) {
       await once(this.#events, 'release', { signal }).catch(() => {});
     }
+    await this.#hold({ files, owner }, signal, owner);
+  }
+
+  /**
+   * Like `reserve`, for files that no task needs yet. It removes none of `kept`, and returns false instead of waiting. The
+   * files do not count towards their owner's half, so that they cannot make the owner's tasks wait.
+   */
+  async reserveSpare(
+    files: readonly ManifestFile[],
+    kept: readonly ManifestFile[],
+    signal: AbortSignal,
+    owner?: string,
+  ): Promise<boolean> {
+    if (!this.#hasRoom([...files, ...kept], undefined)) return false;
+    await this.#hold({ files, owner: undefined }, signal, owner, kept);
+    return true;
+  }
+
+  async #hold(
+    reservation: Reservation,
+    signal: AbortSignal,
+    owner: string | undefined,
+    kept: readonly ManifestFile[] = [],
+  ): Promise<void> {
     signal.throwIfAborted();
-    const reservation = { files, owner };
     this.#reservations.add(reservation);
     const release = (): void => {
       this.#reservations.delete(reservation);
       this.#events.emit('release');
     };
     signal.addEventListener('abort', release, { once: true });
-    this.touch(files, owner);
-    if (this.#bytes > this.#bytesMax) this.#evict();
-    // Also wait for removals that earlier calls queued, because such a removal may delete a file in `files`.
+    this.touch(reservation.files, owner);
+    if (this.#bytes > this.#bytesMax) this.#evict(kept);
+    // Also wait for removals that earlier calls queued, because such a removal may delete a reserved file.
     await this.#removals;
   }
 
@@ -68,8 +97,9 @@ export class DiskCache {
     return bytesOf([...files, ...held]) <= Math.max(this.#bytesMax / 2, bytesOf(files), bytesOf(held));
   }
 
-  #evict(): void {
-    const inUse = new Set([...this.#reservations].flatMap(({ files }) => files.map(({ digest }) => digest)));
+  #evict(kept: readonly ManifestFile[]): void {
+    const reserved = [...this.#reservations].flatMap(({ files }) => files);
+    const inUse = new Set([...reserved, ...kept].map(({ digest }) => digest));
     const idle = new Set([...this.#files.values()].filter(({ digest }) => !inUse.has(digest)));
     const held = new Map<string | undefined, number>();
     const heldBy = ({ owner }: StoredFile): number => held.get(owner) ?? 0;

@@ -1,20 +1,41 @@
 /**
- * Loads a starting worker's usual keys, so that its first task does not wait for a download or a key check.
+ * Loads keys before their first task, so that it does not wait for a download or a key check.
  *
- * The usual circuits are those that the worker downloaded last, followed by the built-in Merkle circuits. Preloading is
- * only an optimization: after an error, the first task of that circuit loads the key.
+ * A starting worker loads its usual circuits: those that it downloaded last, followed by the built-in Merkle circuits.
+ * Afterwards it loads the new versions that the leader requests, in the background. Preloading is only an optimization:
+ * after an error, the first task of that circuit loads the key.
  */
-import { type Logger, toHex, untilAborted, ZkraftError } from '../../common/index.ts';
-import type { CircuitRef } from '../../common/rpc/index.ts';
-import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../../prover/internal.ts';
+import { AbortScope, type Logger, toHex, untilAborted, ZkraftError } from '../../common/index.ts';
+import type { CircuitRef, Preload, PreloadResult } from '../../common/rpc/index.ts';
+import {
+  builtInCircuit,
+  estimateCost,
+  isCacheSpaceCode,
+  merkleCircuitDepth,
+  witnessBytesMax,
+} from '../../prover/internal.ts';
 import type { Prover } from '../../prover/types.ts';
+import { type Clock, sleep } from '../clock.ts';
+import { readWitnessLimits } from '../link/assignment.ts';
 import type { Connection } from '../link/connection.ts';
 import { shortened } from '../link/connection-faults.ts';
 import type { StartSteps } from '../start-steps.ts';
+import type { TaskRunner } from '../tasks/task-runner.ts';
 import type { Circuits } from './circuits.ts';
 
 /** Time limit for validating a witness calculator. Without an assignment, the circuit's own limit is unknown. */
 const WITNESS_TIMEOUT_MS = 10_000;
+/**
+ * While tasks run, each step of a background load is followed by a pause of up to this many times its duration. A load
+ * that waited for the tasks to end would never finish on a busy worker.
+ */
+const PAUSE_FACTOR = 4;
+/** Interval at which a pause checks whether the tasks have ended. */
+const PAUSE_POLL_MS = 10;
+/** After a background load, its owner's next one waits this many times its duration. */
+const REST_FACTOR = 2;
+/** Delay before a background load starts again: after a task has stopped it, and after its first failure. The latter doubles. */
+const RETRY_MS = { stopped: 1_000, failed: 10_000 };
 
 export interface PreloadOptions {
   readonly circuitsMax: number;
@@ -48,11 +69,7 @@ export async function preloadKeys(options: PreloadOptions, signal: AbortSignal):
       logger.info({ circuit: circuitId }, 'preloaded a proving key');
     } catch (thrown) {
       if (signal.aborted) return;
-      const { code, message } = ZkraftError.from(thrown);
-      logger.warn(
-        { circuit: circuitId, code },
-        `could not preload a proving key, so its first task will load it: ${message}`,
-      );
+      warnOfFailure(logger, { circuit: circuitId }, ZkraftError.from(thrown));
     } finally {
       inUse.abort();
     }
@@ -68,4 +85,155 @@ async function usualCircuits({ circuitsMax, circuits, leader }: PreloadOptions):
     .filter(({ circuitId, manifestDigest }) => !builtInCircuit(circuitId) || defaults.has(toHex(manifestDigest)));
   const all = [...cached, ...builtIn.filter(({ circuitId }) => merkleCircuitDepth(circuitId) !== undefined)];
   return [...new Map(all.map((circuit) => [toHex(circuit.manifestDigest), circuit])).values()].slice(0, circuitsMax);
+}
+
+function warnOfFailure(logger: Logger, fields: object, { code, message }: ZkraftError): void {
+  logger.warn({ ...fields, code }, `could not preload a proving key, so its first task will load it: ${message}`);
+}
+
+export interface PreloaderOptions {
+  readonly circuits: Pick<Circuits, 'preload' | 'usedCircuits'>;
+  readonly prover: Pick<Prover, 'loadedCircuits' | 'warm'>;
+  readonly tasks: Pick<TaskRunner, 'awaitedCircuits' | 'running'>;
+  /** Called when `results` has changed. */
+  readonly onResult: () => void;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+interface Request {
+  readonly circuit: CircuitRef;
+  preload: Preload;
+  isDone: boolean;
+  failures: number;
+  retryAtMs: number;
+}
+
+/** Loads the versions that the leader requests, one at a time. Each request is fulfilled at most once. */
+export class Preloader {
+  readonly #options: PreloaderOptions;
+  /** By manifest digest. */
+  #requests = new Map<string, Request>();
+  /** The time at which each resting owner may preload again. */
+  readonly #restEndsMs = new Map<string, number>();
+  #running: { readonly digest: string; readonly stop: AbortScope } | undefined;
+  #cancelTimer: (() => void) | undefined;
+  #state: 'waiting' | 'started' | 'closed' = 'waiting';
+
+  constructor(options: PreloaderOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    if (this.#state === 'waiting') this.#state = 'started';
+    this.#startNext();
+  }
+
+  close(): void {
+    this.#state = 'closed';
+    this.follow([]);
+  }
+
+  /** Replaces the requests with the leader's current list, and stops the running load unless it is still requested. */
+  follow(preloads: readonly Preload[]): void {
+    const requests = new Map<string, Request>();
+    for (const preload of preloads) {
+      const { circuit } = preload;
+      if (circuit === undefined) continue;
+      const digest = toHex(circuit.manifestDigest);
+      const fresh = { circuit, preload, isDone: false, failures: 0, retryAtMs: 0 };
+      const known = this.#requests.get(digest) ?? fresh;
+      // The running load keeps its object, so that it also fulfils a repeated request.
+      requests.set(digest, Object.assign(known, known.preload.request === preload.request ? { preload } : fresh));
+    }
+    this.#requests = requests;
+    const running = this.#running;
+    if (running && !requests.has(running.digest))
+      running.stop.abort(new ZkraftError('cancelled', 'the leader no longer requests the version'));
+    this.#startNext();
+  }
+
+  results(): PreloadResult[] {
+    return [...this.#requests.values()]
+      .filter(({ isDone, failures }) => isDone || failures > 0)
+      .map(({ circuit, preload, isDone }) => ({
+        manifestDigest: circuit.manifestDigest,
+        request: preload.request,
+        hasFailed: !isDone,
+      }));
+  }
+
+  /** Starts the request that is due first, or sets a timer for it. */
+  #startNext(): void {
+    const { clock } = this.#options;
+    this.#cancelTimer?.();
+    if (this.#state !== 'started' || this.#running) return;
+    const nowMs = clock.nowMs();
+    for (const [owner, endMs] of this.#restEndsMs) if (endMs <= nowMs) this.#restEndsMs.delete(owner);
+    const dueMs = ({ preload, retryAtMs }: Request): number =>
+      Math.max(retryAtMs, this.#restEndsMs.get(preload.owner) ?? 0);
+    const [next] = [...this.#requests.values()].filter(({ isDone }) => !isDone).sort((a, b) => dueMs(a) - dueMs(b));
+    if (next === undefined) return;
+    if (dueMs(next) > nowMs) this.#cancelTimer = clock.after(dueMs(next) - nowMs, () => this.#startNext());
+    else void this.#run(next);
+  }
+
+  async #run(request: Request): Promise<void> {
+    const { clock, logger, onResult } = this.#options;
+    const digest = toHex(request.circuit.manifestDigest);
+    const fields = { circuit: request.circuit.circuitId, version: digest };
+    const stop = new AbortScope(undefined);
+    const startMs = clock.nowMs();
+    this.#running = { digest, stop };
+    const error = await this.#load(digest, request.preload, stop).then(
+      () => undefined,
+      (thrown) => ZkraftError.from(stop.signal.aborted ? stop.signal.reason : thrown),
+    );
+    stop.abort();
+    this.#running = undefined;
+    const endMs = clock.nowMs();
+    this.#restEndsMs.set(request.preload.owner, endMs + REST_FACTOR * (endMs - startMs));
+    if (error === undefined) {
+      request.isDone = true;
+      logger.info(fields, 'preloaded a proving key');
+    } else if (error.code === 'cancelled') {
+      request.retryAtMs = endMs + RETRY_MS.stopped;
+    } else if (error.code === 'overloaded' || isCacheSpaceCode(error.code)) {
+      request.isDone = true;
+      logger.info(fields, `no room to preload a proving key, so its first task will load it: ${error.message}`);
+    } else {
+      request.retryAtMs = endMs + RETRY_MS.failed * 2 ** request.failures;
+      request.failures += 1;
+      warnOfFailure(logger, fields, error);
+    }
+    if (error?.code !== 'cancelled') onResult();
+    this.#startNext();
+  }
+
+  /** Downloads and loads a version. Rejects with `overloaded` if there is no room for it beside the circuits in use. */
+  async #load(digest: string, preload: Preload, stop: AbortScope): Promise<void> {
+    const { circuits, prover } = this.#options;
+    const { signal } = stop;
+    const requested = [...this.#requests].flatMap(([other, { preload }]) => [other, toHex(preload.defaultDigest)]);
+    const background = {
+      kept: new Set([...circuits.usedCircuits(), ...requested]),
+      giveWay: (workedMs: number) => this.#giveWay(digest, workedMs, signal),
+      onShortage: () => stop.abort(new ZkraftError('overloaded', 'a task needs the memory')),
+    };
+    const circuit = await circuits.preload(digest, background, stop);
+    if (circuit === undefined)
+      throw new ZkraftError('overloaded', 'the circuits in use leave too little of worker.cache_bytes_max');
+    if (prover.loadedCircuits?.includes(digest) !== false) return;
+    const witnessLimits = readWitnessLimits(preload.witnessLimits);
+    await untilAborted(prover.warm(circuit, { signal, witnessLimits, precompute: false, background }), signal);
+  }
+
+  /** Pauses while tasks run, unless one of them waits for the version `digest`. */
+  async #giveWay(digest: string, workedMs: number, signal: AbortSignal): Promise<void> {
+    const { clock, tasks } = this.#options;
+    const endMs = clock.nowMs() + PAUSE_FACTOR * workedMs;
+    const isInTheWay = (): boolean => tasks.running > 0 && !tasks.awaitedCircuits().includes(digest);
+    while (!signal.aborted && clock.nowMs() < endMs && isInTheWay())
+      await sleep(clock, Math.min(PAUSE_POLL_MS, endMs - clock.nowMs()), signal);
+  }
 }

@@ -7,6 +7,7 @@
  */
 import { toHex, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
+import type { WitnessLimits } from '../../prover/types.ts';
 import { isTaskPayload, kindOf, TASK_KINDS, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
 
 const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
@@ -33,6 +34,9 @@ export function readLease(
   if (attempt < 1) return 'attempt must be at least 1';
   return { taskId, workerId, attempt, epoch };
 }
+
+export const readWitnessLimits = (limits: TaskAssignment['witnessLimits']): WitnessLimits | undefined =>
+  limits && { memoryBytes: Number(limits.memoryBytes), timeoutMs: Number(limits.timeoutMs) };
 
 /** Reduces the ID of a request or a trace to printable ASCII of bounded length, for use in logs. */
 export const cleanId = (id: string): string => id.replace(/[^\x21-\x7e]/g, '').slice(0, ID_CHARS_MAX);

@@ -26,6 +26,8 @@ import {
   type CircuitPreparation,
   type CircuitRef,
   type Lease,
+  type Preload,
+  type PreloadResult,
   type ReceiveTasksResponse,
   type RegisterWorkerResponse,
   RemoteError,
@@ -57,6 +59,7 @@ export interface LinkHost {
   /** Returns the manifest digests of the circuits whose keys are in memory. */
   loadedCircuits(): Uint8Array[];
   preparations(): CircuitPreparation[];
+  preloadResults(): PreloadResult[];
   figures(): WorkerFigures;
   backendProblem(): BackendProblem | undefined;
   /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
@@ -65,6 +68,7 @@ export interface LinkHost {
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
   onDrop(leases: readonly Lease[]): void;
+  onPreloads(preloads: readonly Preload[]): void;
   onReconnect(): void;
   /**
    * Called when the cluster's ID has changed or its term has decreased, as after a restore from a backup. The leader may
@@ -536,10 +540,11 @@ export class Link {
           slots: this.#host.slots().now,
           loadedCircuits: this.#host.loadedCircuits(),
           preparations: this.#host.preparations(),
+          preloadResults: { results: this.#host.preloadResults() },
           usage: toUsage(this.#host.figures()),
         };
         this.#silentSinceMs ??= this.#options.clock.nowMs();
-        const { term, drop, followerAddresses, condition } = await connection.heartbeat(status, deadlineMs);
+        const { term, drop, followerAddresses, condition, preloads } = await connection.heartbeat(status, deadlineMs);
         this.#host.onHeartbeat(lagMs, true);
         if (connection.isClosed || this.#isStale(term)) return;
         this.#term = term;
@@ -548,6 +553,7 @@ export class Link {
         this.#resetBackoff();
         this.#setFollowers(followerAddresses);
         if (drop.length > 0) this.#host.onDrop(drop);
+        this.#host.onPreloads(preloads);
         return;
       } catch (thrown) {
         this.#host.onHeartbeat(lagMs, false);

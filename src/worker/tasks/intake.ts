@@ -7,7 +7,7 @@
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
 import type { Clock } from '../clock.ts';
-import { checkItem, cleanId, readLease } from '../link/assignment.ts';
+import { checkItem, cleanId, readLease, readWitnessLimits } from '../link/assignment.ts';
 import type { Connection } from '../link/connection.ts';
 import { type Attempt, leaseKey, taskLogFields } from '../link/report.ts';
 import type { Reporter } from './result-reporter.ts';
@@ -123,8 +123,7 @@ export class AssignmentIntake {
     const assignedTimeoutMs = Number(assignment.timeoutMs);
     const timeoutMs = assignedTimeoutMs > 0 ? Math.min(taskTimeoutMs, assignedTimeoutMs) : taskTimeoutMs;
     const preparationMs = Number(assignment.preparationMs) || timeoutMs;
-    const limits = assignment.witnessLimits;
-    const witnessLimits = limits && { memoryBytes: Number(limits.memoryBytes), timeoutMs: Number(limits.timeoutMs) };
+    const witnessLimits = readWitnessLimits(assignment.witnessLimits);
     const circuitId = assignment.circuit?.circuitId ?? '';
     const shared = {
       timeoutMs,

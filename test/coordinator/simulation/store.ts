@@ -222,7 +222,8 @@ export class SimulatedStore implements SchedulingStore {
   readonly claimCluster = async (clusterId: string) => ({ clusterId, generation: 1, cursor: this.#cursor });
   readonly cancelRequests = async () => [...this.#cancelling.values()];
   readonly onCancelRequested = () => () => {};
-  // These serve restores, encryption and waiting reasons, which are not simulated.
+  // These serve restores, encryption, preloading and waiting reasons, which are not simulated.
+  readonly preloadRequests = async () => [];
   readonly leasedTasks = async () => [];
   readonly checkEncryptionKey = async () => {};
   readonly publishCapacity = async () => {};

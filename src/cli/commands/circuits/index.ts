@@ -39,6 +39,7 @@ import {
 import { registerFolded } from '../../shared/keys/folding.ts';
 import { readWitnessFile } from '../../shared/keys/key-files.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../../shared/network/gateway-calls.ts';
+import { activateWhenLoaded } from './activate-wait.ts';
 import { checkRegistration, type LocalCircuit } from './registration-checks.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
@@ -459,10 +460,19 @@ function warnOfExportedKey(terminal: Terminal, circuit: Circuit, { isRestricted 
 const activate = gatewayCommand(
   'activate <id> <digest>',
   'Make a version the default for new tasks',
-  (yargs) => versionArguments(yargs).example('$0 circuits activate merkle-20 DIGEST', 'Switch to a staged key'),
-  async ({ id, digest }, { client, terminal }) => {
+  (yargs) =>
+    versionArguments(yargs)
+      .option('wait', { type: 'boolean', describe: "First wait until the circuit's workers have loaded the version" })
+      .option('timeout', stringOption('Maximum time to wait, after which nothing is activated [default: 30m]'))
+      .example('$0 circuits activate merkle-20 DIGEST --wait', 'Switch to a staged key without a slow first task'),
+  async ({ id, digest, wait, timeout }, context) => {
+    const { client, terminal } = context;
+    if (timeout !== undefined && !wait) throw usageError('--timeout needs --wait', 'timeout');
+    const timeoutMs = timeout === undefined ? undefined : parseDurationMs(timeout, 'timeout');
     const before = await defaultVersion(client, id);
-    const circuit = await client.activateCircuitVersion(id, digest);
+    const circuit = await (wait
+      ? activateWhenLoaded(id, digest, timeoutMs, context)
+      : client.activateCircuitVersion(id, digest));
     printVersions(terminal, circuit);
     warnOfChange(terminal, before, circuit);
   },
@@ -615,7 +625,7 @@ async function register(
     );
   }
   const resume = circuit.status === 'suspended' ? `zkraft circuits resume ${id} && ` : '';
-  const command = `${resume}zkraft circuits activate ${id} ${circuit.circuit_version}`;
+  const command = `${resume}zkraft circuits activate ${id} ${circuit.circuit_version} --wait`;
   terminal.note(['', `To make this version the default, run: ${command}`]);
   return circuit;
 }
@@ -749,10 +759,11 @@ const printVersions = (terminal: Terminal, circuit: Circuit): void =>
 
 const versionLines = ({ versions }: Circuit): string[] =>
   table(
-    ['VERSION', 'STATUS', 'SETUP', 'CREATED'],
+    ['VERSION', 'STATUS', 'WORKERS', 'SETUP', 'CREATED'],
     versions.map((v) => [
       v.circuit_version,
       `${v.status}${v.is_default ? ', default' : ''}`,
+      `${v.workers_loaded} loaded${v.preload?.workers_pending ? `, ${v.preload.workers_pending} pending` : ''}`,
       setupLabel(v),
       v.created_at,
     ]),

@@ -141,7 +141,7 @@ class CommandBackend implements Backend {
     const { threads, scheduler } = this.#context;
     const target = { circuit, verificationKey: circuit.verificationKey };
     return this.#stoppable(options.signal, ({ signal }) =>
-      scheduler.run(circuit, { signal }, () =>
+      scheduler.run(circuit, { signal, background: options.background }, () =>
         this.#keys.use(circuit, { ...options, signal }, () => warmThreads(threads, target, signal)),
       ),
     );

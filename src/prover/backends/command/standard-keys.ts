@@ -74,6 +74,9 @@ export class StandardKeys {
   /** Calls `work` with the path of the circuit's standard key. No process evicts the key until `work` has ended. */
   async use<T>(circuit: SharedCircuit, options: WarmOptions, work: (path: string) => Promise<T>): Promise<T> {
     const { digest } = circuit;
+    const kept = this.circuits.filter((other) => other !== digest && options.background?.kept.has(other));
+    if (kept.length >= this.#settings.circuitsMax)
+      throw new ZkraftError('overloaded', `the prover already keeps ${kept.length} keys that are in use`);
     while (this.#preparations.has(digest)) {
       await unlessAborted(this.#preparations.get(digest) as Promise<unknown>, options.signal);
     }

@@ -4,7 +4,7 @@
  * A key is loaded on first use. Keys that no caller is using are evicted in the order of `chooseEviction`, when too many
  * keys are loaded or when the scheduler needs their memory.
  */
-import { chooseEviction } from '../../../common/core/index.ts';
+import { chooseEviction, UNUSED_MS } from '../../../common/core/index.ts';
 import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
 import { createKernelMemory, instantiateKernels, type Kernels, RESERVED_BYTES } from '../../kernels/index.ts';
 import { aligned, MemoryRegions, type Region } from '../../kernels/memory-regions.ts';
@@ -39,6 +39,15 @@ export interface KeyRequest {
   readonly owner?: string | undefined;
   readonly key: ZkeyFile;
   readonly verificationKey: VerificationKey;
+}
+
+export interface UseOptions {
+  /** Receives the completed fraction of the load. */
+  readonly onProgress?: ((fraction: number) => void) | undefined;
+  /** What a load allocates besides the plan's `loadBytes`. Default: the plan's estimate. */
+  readonly keyBytes?: number;
+  /** If true, the key does not count as recently used. */
+  readonly isBackground?: boolean;
 }
 
 /** A reference that keeps a key in memory until `release` is called. */
@@ -142,13 +151,13 @@ export class WasmHost {
     return planKey(this.kernels, key, this.#limits);
   }
 
-  /** Describes this memory to the policy that places a job with the requested key. */
-  stateFor(request: KeyRequest): MemoryState {
+  /** Describes this memory to the policy that places a job with the requested key, and may evict all keys but `kept`. */
+  stateFor(request: KeyRequest, kept: readonly string[] = [request.digest]): MemoryState {
     this.#dropIfFileReplaced(request);
     return {
       hasKey: this.keys.has(request.digest),
       free: this.#freeSpace(),
-      freeAfterEviction: this.#freeSpace(this.#idleKeys(request.digest).flatMap(({ loaded }) => loaded?.regions ?? [])),
+      freeAfterEviction: this.#freeSpace(this.#idleKeys(kept).flatMap(({ loaded }) => loaded?.regions ?? [])),
     };
   }
 
@@ -177,17 +186,37 @@ export class WasmHost {
     this.#regions.free(region, { wipe: false });
   }
 
-  /** Frees one idle key other than `keptDigest`, if there is one. */
-  evict(keptDigest: string): void {
-    this.#drop(chooseVictim(this.#idleKeys(keptDigest), keysOf(this.#all), bytesOf));
+  /** Frees one idle key that is not in `kept`, if there is one. */
+  evict(kept: readonly string[]): void {
+    this.#drop(chooseVictim(this.#idleKeys(kept), keysOf(this.#all), bytesOf));
+  }
+
+  /**
+   * Evicts all copies of idle keys that are not in `kept`, until at most `keysMax` keys remain in all memories. Returns
+   * false if more remain.
+   */
+  evictSurplus(keysMax: number, kept: readonly string[] = []): boolean {
+    for (;;) {
+      const copies = keysOf(this.#all);
+      const keys = distinct(copies);
+      if (keys.length <= keysMax) return true;
+      const isNeeded = ({ digest }: Entry): boolean =>
+        kept.includes(digest) || copies.some((copy) => copy.digest === digest && !isIdle(copy));
+      const victim = chooseVictim(
+        keys.filter((key) => !isNeeded(key)),
+        keys,
+        () => 1,
+      );
+      if (victim === undefined) return false;
+      for (const host of this.#all) host.#drop(host.keys.get(victim.digest));
+    }
   }
 
   /**
    * Starts loading a key if necessary, and keeps the key in memory until the caller releases the returned `KeyUse`.
-   * `onProgress` receives the completed fraction of the load. A load allocates the plan's `loadBytes` and `keyBytes`,
-   * which defaults to the plan's estimate. Throws as `plan` does.
+   * Throws as `plan` does.
    */
-  use(request: KeyRequest, runner: PrepareRunner, onProgress?: (fraction: number) => void, keyBytes?: number): KeyUse {
+  use(request: KeyRequest, runner: PrepareRunner, { onProgress, keyBytes, isBackground }: UseOptions = {}): KeyUse {
     const { digest } = request;
     this.#dropIfFileReplaced(request);
     const entry = this.keys.get(digest) ?? this.#startLoading(request, runner, keyBytes);
@@ -199,13 +228,15 @@ export class WasmHost {
     // Prevent an unhandled rejection if the caller releases the key without awaiting `ready`.
     ready.catch(() => {});
     entry.users.add(user);
-    entry.usedMs = performance.now();
-    this.keys.delete(digest);
+    if (!isBackground) {
+      entry.usedMs = performance.now();
+      this.keys.delete(digest);
+    }
     this.keys.set(digest, entry);
     const release = async (): Promise<void> => {
       entry.users.delete(user);
       if (entry.users.size === 0 && entry.loaded === undefined) this.#abandon(digest, entry);
-      this.#evictSurplus();
+      this.evictSurplus(this.#options.circuitsMax);
       if (entry.cancel.signal.aborted) await entry.ready.catch(() => {});
     };
     return { plan: entry.plan, ready, release };
@@ -246,7 +277,8 @@ export class WasmHost {
       signal: cancel.signal,
       onProgress,
     });
-    const entry: Entry = { digest, owner, plan, ready, users, cancel, fileVersion: fileVersionOf(key.file), usedMs: 0 };
+    const fileVersion = fileVersionOf(key.file);
+    const entry: Entry = { digest, owner, plan, ready, users, cancel, fileVersion, usedMs: -UNUSED_MS };
     ready.then(
       (loaded) => {
         if (cancel.signal.aborted) loaded.free();
@@ -283,20 +315,7 @@ export class WasmHost {
     };
   }
 
-  #idleKeys(exceptDigest?: string): Entry[] {
-    return [...this.keys.values()].filter((entry) => isIdle(entry) && entry.digest !== exceptDigest);
-  }
-
-  /** Evicts all copies of idle keys until at most `circuitsMax` keys remain. */
-  #evictSurplus(): void {
-    for (;;) {
-      const copies = keysOf(this.#all);
-      const keys = distinct(copies);
-      if (keys.length <= this.#options.circuitsMax) return;
-      const idle = keys.filter(({ digest }) => copies.every((copy) => copy.digest !== digest || isIdle(copy)));
-      const victim = chooseVictim(idle, keys, () => 1);
-      if (victim === undefined) return;
-      for (const host of this.#all) host.#drop(host.keys.get(victim.digest));
-    }
+  #idleKeys(except: readonly string[] = []): Entry[] {
+    return [...this.keys.values()].filter((entry) => isIdle(entry) && !except.includes(entry.digest));
   }
 }

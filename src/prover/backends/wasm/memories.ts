@@ -10,7 +10,7 @@ import { aligned, alignedDown, type Region, wipeMemory } from '../../kernels/mem
 import type { Call, CallResult } from '../../threads/calls.ts';
 import { throwIfAborted } from '../../threads/errors.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
-import type { WarmOptions } from '../../types.ts';
+import type { BackgroundLoad, WarmOptions } from '../../types.ts';
 import { PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
 import { chooseMemory, type Room, usefulThreads } from '../policy.ts';
 import type { Memories, Reservation, Scheduler, WaitOptions } from '../scheduler.ts';
@@ -58,6 +58,17 @@ export async function checkKeyAfter(error: unknown, { key, area }: Space, signal
     if (loaded.refusal) throw loaded.refusal;
   }
 }
+
+/** Returns a runner that pauses after each step. */
+const givingWay = (runner: PrepareRunner, { giveWay }: BackgroundLoad): PrepareRunner => ({
+  concurrency: runner.concurrency,
+  async run(step, signal) {
+    const startMs = performance.now();
+    const result = await runner.run(step, signal);
+    await giveWay(performance.now() - startMs);
+    return result;
+  },
+});
 
 export class KernelMemories implements Memories {
   readonly #options: HostOptions;
@@ -148,22 +159,31 @@ export class KernelMemories implements Memories {
     // Load a key only into a memory that also has room for its first proof.
     const keyBytes = Math.min(keyBytesMax, reservedBytes + (areaBytes === 0 ? plan.proof.bytes : 0));
     const empty = { gapBytes: 0, tailBytes: 0, growthMax: capacityBytes };
+    const { background } = request;
+    const kept = [circuit.digest, ...(background?.kept ?? [])];
+    // A surplus key is otherwise evicted after the load, and could then be one of `kept`.
+    const addsBackgroundKey = background !== undefined && !this.#hosts.some(({ keys }) => keys.has(circuit.digest));
+    if (addsBackgroundKey && !this.#host(0).evictSurplus(this.#options.circuitsMax - 1, kept)) return undefined;
     for (;;) {
-      const states = this.#hosts.map((host) => host.stateFor(circuit));
+      const states = this.#hosts.map((host) => host.stateFor(circuit, kept));
       // The last candidate is a new memory, which `#host` creates if it is chosen.
       states.push({ hasKey: false, free: empty, freeAfterEviction: empty });
       const choice = chooseMemory({ areaBytes, keyBytes }, states, room);
       if (choice === undefined) return undefined;
       const host = this.#host(choice.index);
       if (choice.mustEvict) {
-        host.evict(circuit.digest);
+        host.evict(kept);
         continue;
       }
       const memory = this.#ids.get(host) ?? this.#threads.share(host.kernels.memory);
       this.#ids.set(host, memory);
       const area = areaBytes === 0 ? { at: 0, bytes: 0 } : host.allocate(areaBytes);
-      const onProgress = (fraction: number) => request.onProgress?.('load', fraction);
-      const key = host.use(circuit, this.#runner(memory, plan), onProgress, reservedBytes - plan.loadBytes);
+      const runner = this.#runner(memory, plan);
+      const key = host.use(circuit, background ? givingWay(runner, background) : runner, {
+        onProgress: (fraction) => request.onProgress?.('load', fraction),
+        keyBytes: reservedBytes - plan.loadBytes,
+        isBackground: background !== undefined,
+      });
       key.ready.catch((error) => {
         if (error instanceof KeyOverflowError) this.#keyBytesMin.set(circuit.key, error.keyBytes);
       });

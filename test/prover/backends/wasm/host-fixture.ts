@@ -42,7 +42,7 @@ export async function hostFixture(options: Partial<HostOptions> = {}, concurrenc
     host,
     calls,
     beforeCall: () => {},
-    use: (digest, zkey, onProgress) => host.use(keyRequest(digest, zkey), { concurrency, run }, onProgress),
+    use: (digest, zkey, onProgress) => host.use(keyRequest(digest, zkey), { concurrency, run }, { onProgress }),
     load: async (digest, zkey) => {
       const before = calls.length;
       const { ready, release } = fixture.use(digest, zkey);

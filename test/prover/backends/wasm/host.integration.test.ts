@@ -85,14 +85,14 @@ describe('WasmHost', () => {
     const canEmpty = () => fits(memoryBytesMax, host.stateFor(keyRequest('other', zkey)).freeAfterEviction, 2 ** 32);
     const { ready, release } = use('key', zkey);
     await ready;
-    host.evict('other');
+    host.evict(['other']);
     assert.equal(canEmpty(), false);
     await release();
     assert.equal(canEmpty(), true);
-    host.evict('key');
+    host.evict(['key']);
     assert.equal(host.tryAllocate(memoryBytesMax), undefined);
     assert.equal(await load('key', zkey), false);
-    host.evict('other');
+    host.evict(['other']);
     host.free(host.tryAllocate(memoryBytesMax) ?? assert.fail('the memory must be empty'));
     assert.equal(await load('key', zkey), true);
   });

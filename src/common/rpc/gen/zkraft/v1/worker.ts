@@ -184,6 +184,35 @@ export interface SendHeartbeatRequest {
     | undefined;
   /** up to 256 circuits for which tasks wait; for display only */
   preparations: CircuitPreparation[];
+  /** absent if the worker does not preload */
+  preloadResults?: PreloadResults | undefined;
+}
+
+/** The results of those preloads of the last heartbeat response that the worker has ended. */
+export interface PreloadResults {
+  results: PreloadResult[];
+}
+
+/** Unless it has failed, a preload has loaded the key, or has done as much as the worker has room for. */
+export interface PreloadResult {
+  manifestDigest: Uint8Array;
+  request: bigint;
+  /** the worker will try again */
+  hasFailed: boolean;
+}
+
+/** A version that the worker should download and load in the background, because it holds a version of the same circuit. */
+export interface Preload {
+  circuit:
+    | CircuitRef
+    | undefined;
+  /** changes when the version is requested again */
+  request: bigint;
+  /** empty for a built-in circuit */
+  owner: string;
+  /** manifest digest of the circuit's default version, which the preload must not evict */
+  defaultDigest: Uint8Array;
+  witnessLimits?: WitnessLimits | undefined;
 }
 
 /** A circuit that the worker is downloading or, once it has all the files, loading. */
@@ -199,7 +228,11 @@ export interface SendHeartbeatResponse {
   drop: Lease[];
   /** as in RegisterWorkerResponse */
   followerAddresses: string[];
-  condition?: WorkerCondition | undefined;
+  condition?:
+    | WorkerCondition
+    | undefined;
+  /** replaces the previous list */
+  preloads: Preload[];
 }
 
 export interface WatchLeaderRequest {
@@ -1259,6 +1292,7 @@ function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
     slots: 0,
     backendProblem: undefined,
     preparations: [],
+    preloadResults: undefined,
   };
 }
 
@@ -1293,6 +1327,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     for (const v of message.preparations) {
       CircuitPreparation.encode(v!, writer.uint32(74).fork()).join();
+    }
+    if (message.preloadResults !== undefined) {
+      PreloadResults.encode(message.preloadResults, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -1382,6 +1419,224 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             message.preparations.push(CircuitPreparation.decode(reader, reader.uint32()));
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.preloadResults = PreloadResults.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBasePreloadResults(): PreloadResults {
+  return { results: [] };
+}
+
+export const PreloadResults: MessageFns<PreloadResults> = {
+  encode(message: PreloadResults, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.results) {
+      PreloadResult.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PreloadResults {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePreloadResults();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.results.push(PreloadResult.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBasePreloadResult(): PreloadResult {
+  return { manifestDigest: new Uint8Array(0), request: 0n, hasFailed: false };
+}
+
+export const PreloadResult: MessageFns<PreloadResult> = {
+  encode(message: PreloadResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.manifestDigest.length !== 0) {
+      writer.uint32(10).bytes(message.manifestDigest);
+    }
+    if (message.request !== 0n) {
+      if (BigInt.asUintN(64, message.request) !== message.request) {
+        throw new globalThis.Error("value provided for field message.request of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.request);
+    }
+    if (message.hasFailed !== false) {
+      writer.uint32(24).bool(message.hasFailed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PreloadResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePreloadResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.manifestDigest = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.request = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.hasFailed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBasePreload(): Preload {
+  return { circuit: undefined, request: 0n, owner: "", defaultDigest: new Uint8Array(0), witnessLimits: undefined };
+}
+
+export const Preload: MessageFns<Preload> = {
+  encode(message: Preload, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.circuit !== undefined) {
+      CircuitRef.encode(message.circuit, writer.uint32(10).fork()).join();
+    }
+    if (message.request !== 0n) {
+      if (BigInt.asUintN(64, message.request) !== message.request) {
+        throw new globalThis.Error("value provided for field message.request of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.request);
+    }
+    if (message.owner !== "") {
+      writer.uint32(26).string(message.owner);
+    }
+    if (message.defaultDigest.length !== 0) {
+      writer.uint32(34).bytes(message.defaultDigest);
+    }
+    if (message.witnessLimits !== undefined) {
+      WitnessLimits.encode(message.witnessLimits, writer.uint32(42).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Preload {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePreload();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.circuit = CircuitRef.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.request = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.owner = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.defaultDigest = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.witnessLimits = WitnessLimits.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1456,7 +1711,7 @@ export const CircuitPreparation: MessageFns<CircuitPreparation> = {
 };
 
 function createBaseSendHeartbeatResponse(): SendHeartbeatResponse {
-  return { term: 0n, drop: [], followerAddresses: [], condition: undefined };
+  return { term: 0n, drop: [], followerAddresses: [], condition: undefined, preloads: [] };
 }
 
 export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
@@ -1475,6 +1730,9 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
     }
     if (message.condition !== undefined) {
       WorkerCondition.encode(message.condition, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.preloads) {
+      Preload.encode(v!, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1522,6 +1780,14 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
             }
 
             message.condition = WorkerCondition.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.preloads.push(Preload.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -3438,7 +3704,7 @@ export const CoordinatorServiceService = {
   },
   /**
    * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
-   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
+   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease or a preload.
    */
   fetchArtifact: {
     path: "/zkraft.v1.CoordinatorService/FetchArtifact" as const,
@@ -3470,7 +3736,7 @@ export interface CoordinatorServiceServer extends UntypedServiceImplementation {
   listCircuits: handleUnaryCall<ListCircuitsRequest, ListCircuitsResponse>;
   /**
    * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
-   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
+   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease or a preload.
    */
   fetchArtifact: handleServerStreamingCall<FetchArtifactRequest, FetchArtifactResponse>;
 }
@@ -3562,7 +3828,7 @@ export interface CoordinatorServiceClient extends Client {
   ): ClientUnaryCall;
   /**
    * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
-   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
+   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease or a preload.
    */
   fetchArtifact(
     request: FetchArtifactRequest,

@@ -1,0 +1,39 @@
+/** Shows the workers' progress for `zkraft circuits activate --wait`. */
+import type { ActivateOptions, Circuit } from '../../../client/index.ts';
+import { plural } from '../../../common/index.ts';
+import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
+
+type PreloadProgress = Parameters<NonNullable<ActivateOptions['onProgress']>>[0];
+
+/** Activates a version once the workers have loaded it, and says how many have. */
+export async function activateWhenLoaded(
+  id: string,
+  digest: string,
+  timeoutMs: number | undefined,
+  { client, terminal }: GatewayContext,
+): Promise<Circuit> {
+  terminal.note(`Waiting for the workers of ${id} to load the version. It is not the default until they have.`);
+  const progress = terminal.progress('Loading');
+  let last: PreloadProgress | undefined;
+  const onProgress = (workers: PreloadProgress): void => {
+    const { workers_loaded: loaded, workers_without_room: withoutRoom, workers_failed: failed } = workers;
+    if (failed > (last?.workers_failed ?? 0))
+      terminal.warn(
+        `${plural(failed, 'worker')} could not load the version, and will try again; see the workers' logs`,
+      );
+    last = workers;
+    const total = loaded + withoutRoom + workers.workers_pending;
+    if (total > 0) progress.count(loaded + withoutRoom, total, 'workers');
+  };
+  const circuit = await client
+    .activateCircuitVersion(id, digest, { wait: true, timeoutMs, onProgress })
+    .finally(progress.stop);
+  if (last?.workers_without_room) {
+    terminal.warn(
+      `${plural(last.workers_without_room, 'worker')} had no room for the version beside the circuits in use, and will load it for its first task`,
+    );
+  } else if (last?.workers_loaded === 0) {
+    terminal.note(`No worker that can preload has a version of ${id}, so its first task will load it.`);
+  }
+  return circuit;
+}
