@@ -84,6 +84,20 @@ describe('registered circuits', () => {
     assert.ok(await snarkjsVerify(key, ['42', '6'], readJson(`${taskId}/proof.json`)));
   });
 
+  it('activate --wait returns when the worker has loaded the version, which it has never proved', async () => {
+    const { circuit_version: current } = await client.getCircuit('product');
+    const { zkey } = await singlePartySetup(files.r1cs, { threads: 0 });
+    const { circuit_version: staged } = await client.addCircuit({
+      circuit_id: 'product',
+      zkey,
+      wasm: files.wasm,
+      stage: true,
+    });
+    const { stdout } = await run(`circuits activate product ${staged} --wait`);
+    assert.match(stdout, new RegExp(`${staged} +ready, default +1 loaded`));
+    await client.activateCircuitVersion('product', current);
+  });
+
   it('submit says that it reused a task, and without --out names a command that prints the proof', async () => {
     const { stdout } = await run(`submit --circuit product --circuit-version ${firstVersion} --input input.json`);
     assert.match(stdout, /reused 1 identical earlier task/);

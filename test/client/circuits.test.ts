@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { createClient as createWebClient } from '../../src/client/index.ts';
-import { createClient, type RegisterProgress, toCalldata } from '../../src/client/node.ts';
+import { type CircuitPreload, createClient, type RegisterProgress, toCalldata } from '../../src/client/node.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -174,3 +174,38 @@ test('toCalldata rejects an incomplete proof and values that are not exact uint2
     assert.throws(() => toCalldata(proof, [value]), { code: 'public_signals_malformed' });
   }
 });
+
+/** Returns a client of a gateway that answers with each of the `preloads` in turn, and then repeats the last. */
+function rollingOut(t: TestContext, ...preloads: (Partial<CircuitPreload> | null | undefined)[]) {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const ticking = setInterval(() => t.mock.timers.tick(100), 1);
+  t.after(() => clearInterval(ticking));
+  const requests: string[] = [];
+  const fetch: typeof globalThis.fetch = async (url) => {
+    const preload = preloads[Math.min(requests.length, preloads.length - 1)];
+    requests.push((url as URL).href.split('/circuits/c')[1] ?? '');
+    return Response.json({ circuit: { circuit_version: 'abcdef', workers_loaded: 1, preload } });
+  };
+  return { requests, client: createClient({ url: 'http://localhost', fetch }) };
+}
+
+test('an activation with wait requests the version, again if that request ends, and waits for the last worker', async (t) => {
+  const { client, requests } = rollingOut(t, null, { workers_pending: 2 }, undefined, null, { workers_pending: 0 });
+  const pending: number[] = [];
+  await client.activateCircuitVersion('c', 'abcd', { wait: true, onProgress: (p) => pending.push(p.workers_pending) });
+  const [poll, whole] = ['?version=abcdef', '/versions/abcdef'];
+  assert.deepEqual(requests, ['/versions/abcd/preload', poll, poll, `${whole}/preload`, poll, `${whole}/activate`]);
+  assert.deepEqual(pending, [2, 0]);
+});
+
+for (const [preload, message] of [
+  [null, /no leader has counted/],
+  [{ workers_pending: 2, workers_failed: 1 }, /2 workers had not loaded it, of which 1 had failed/],
+] as const) {
+  test(`an activation that times out changes nothing, and says why: ${message.source}`, async (t) => {
+    const { client, requests } = rollingOut(t, preload);
+    const activating = client.activateCircuitVersion('c', 'abcd', { wait: true, timeoutMs: 5_000 });
+    await assert.rejects(activating, { code: 'request_timeout', message });
+    assert.ok(requests.every((path) => !path.endsWith('activate')));
+  });
+}

@@ -124,6 +124,24 @@ describe('ArtifactSender', () => {
     assert.deepEqual((await outcomes).slice(31), ['sent', 'overloaded', 'sent']);
     assert.deepEqual(owners, new Set(['eve', 'bob']));
   });
+
+  it("an owner's preloads take few of the downloads, and none of those for its tasks", async () => {
+    const blobs = { size: async () => CHUNK, read: () => [new Uint8Array(CHUNK)] };
+    const sender = new ArtifactSender({ blobs, circuits: { list: async () => [] } } as unknown as ArtifactStore);
+    const version = { owner: 'eve', digest: '00'.repeat(32) };
+    const state = createState();
+    const readers = Array.from({ length: 9 + 32 }, () => new Reader());
+    const outcomes = readers.map((reader, i) => {
+      const workerId = `w${i}`;
+      Object.assign(reader.request, { workerId });
+      if (i >= 9) state.leases.set(workerId, new Map([[1, new Set([workerId])]]));
+      state.tasks.set(workerId, { phase: 'assigned', spec: { owner: 'eve', circuitDigest: version.digest } } as never);
+      return sender.send(reader as unknown as ArtifactCall, state, [version]).catch(({ code }) => [i, code]);
+    });
+    await sleep(20);
+    for (const reader of readers) reader.hangUp();
+    assert.deepEqual((await Promise.all(outcomes)).filter(Boolean), [[8, 'overloaded']]);
+  });
 });
 
 const certificateWith = (CN?: string | string[]) => ({

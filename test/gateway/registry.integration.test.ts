@@ -669,6 +669,62 @@ describe('circuits and versions', () => {
     assertError(await alice.call('GET /circuits/z1/files/zkey'), 503, 'storage_unavailable');
   });
 
+  test('adding, staging, activating and preloading request a version, beside at most one other of its circuit', async () => {
+    const versions: string[] = [];
+    const requested = async () =>
+      (await store.scheduling.preloadRequests())
+        .filter(({ digest }) => versions.includes(digest))
+        .map(({ digest, defaultDigest }) =>
+          [digest, defaultDigest].map((each) => versions.indexOf(each)).join(' for '),
+        );
+    const change = (verb: string, i: number) => alice.call(`POST /circuits/c/versions/${versions[i]}/${verb}`);
+    versions.push(await alice.add('c', { r1cs: 'r1cs' }), await alice.add('c', { zkey: 'second', r1cs: 'r1cs' }));
+    assert.deepEqual(await requested(), ['1 for 1']);
+    versions.push(await alice.add('c', { zkey: 'third' }, { stage: true }));
+    versions.push(await alice.version(await alice.setKey('c', 'fourth', { stage: true })));
+    assert.deepEqual(await requested(), ['1 for 1', '3 for 1']);
+    await change('preload', 0);
+    assert.deepEqual(await requested(), ['1 for 1', '0 for 1']);
+    await change('activate', 2);
+    assert.deepEqual(await requested(), ['2 for 2']);
+    await change('preload', 0);
+    await change('retire', 0);
+    assert.deepEqual(await requested(), ['2 for 2']);
+    assertError(await change('preload', 0), 410, 'circuit_retired', /add its files again/);
+    await alice.add('c', { r1cs: 'r1cs' }, { stage: true });
+    assert.equal((await change('preload', 0)).status, 200);
+    assert.deepEqual(await requested(), ['2 for 2', '0 for 2']);
+    await database.query(`UPDATE circuit_versions SET preload_at = preload_at - interval '1 hour' WHERE is_default`);
+    assert.deepEqual(await requested(), ['0 for 2']);
+    await alice.ok('POST /circuits/c/suspend');
+    assertError(await change('preload', 1), 409, 'circuit_suspended');
+    const bob = await Caller.create();
+    assertError(await bob.call(`POST /circuits/c/versions/${versions[1]}/preload`), 404, 'circuit_not_found');
+  });
+
+  test("a version has the leader's counts of workers, but not those for an earlier request", async () => {
+    const digest = await alice.add('c');
+    const describe = async () => {
+      const { workers_loaded: loaded, preload, versions } = (await alice.ok('GET /circuits/c')).circuit;
+      assert.deepEqual([versions[0].workers_loaded, versions[0].preload], [loaded, preload]);
+      return [loaded, preload];
+    };
+    assert.deepEqual(await describe(), [0, null]);
+    const { id } = (await store.scheduling.preloadRequests()).find((each) => each.digest === digest) ?? assert.fail();
+    const versionWorkers = { [digest]: { loaded: 4, preload: { id, pending: 3, failed: 2, withoutRoom: 1 } } };
+    await store.monitoring.report({
+      role: 'coordinator',
+      name: 'c1',
+      certificates: [],
+      isLeader: true,
+      versionWorkers,
+    });
+    assert.deepEqual(await describe(), [4, { workers_pending: 3, workers_failed: 2, workers_without_room: 1 }]);
+    await alice.ok(`POST /circuits/c/versions/${digest}/preload`);
+    assert.deepEqual(await describe(), [4, null]);
+    await database.query(`DELETE FROM service_reports WHERE name = 'c1'`);
+  });
+
   test('the gateway rejects new tasks, resubmissions and activation for a suspended version until the circuit is resumed', async () => {
     const old = await alice.add('c', { r1cs: 'r1cs' }, { timeout: '1m' });
     const { task_id: id } = await alice.task(await alice.prove('c'));
