@@ -681,6 +681,11 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     edits: [{ file: 'src/store/circuits/blobs/objects.ts', find: '#reads.wait(owner,', replace: '#reads.wait(id,' }],
   },
   {
+    id: 'preload-any-worker',
+    description: "A worker that may not receive an owner's tasks gets the owner's new circuit versions.",
+    edits: [{ file: 'src/coordinator/rollouts.ts', find: 'mayServe(worker, { owner, isDedicated })', replace: 'true' }],
+  },
+  {
     id: 'downloads-unshared',
     description: "One owner's tasks can take every download.",
     edits: [
