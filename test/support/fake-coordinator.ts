@@ -145,6 +145,7 @@ export class FakeCoordinator {
         sendHeartbeat: this.#unary('sendHeartbeat', () => ({
           term: this.term,
           drop: this.drop,
+          preloads: [],
           condition: this.condition,
           followerAddresses: this.followerAddresses,
         })),
