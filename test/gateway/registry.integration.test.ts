@@ -571,6 +571,7 @@ describe('circuits and versions', () => {
     [`POST /circuits/${id}/suspend`],
     [`POST /circuits/${id}/resume?version=${version}`],
     [`POST /circuits/${id}/versions/${version}/activate`],
+    [`POST /circuits/${id}/versions/${version}/preload`],
     [`POST /circuits/${id}/versions/${version}/retire`],
     [`POST /circuits/${id}/keys`, { zkey: version, ptau: version }],
     [`DELETE /circuits/${id}`],
@@ -698,8 +699,6 @@ describe('circuits and versions', () => {
     assert.deepEqual(await requested(), ['0 for 2']);
     await alice.ok('POST /circuits/c/suspend');
     assertError(await change('preload', 1), 409, 'circuit_suspended');
-    const bob = await Caller.create();
-    assertError(await bob.call(`POST /circuits/c/versions/${versions[1]}/preload`), 404, 'circuit_not_found');
   });
 
   test("a version has the leader's counts of workers, but not those for an earlier request", async () => {

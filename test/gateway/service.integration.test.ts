@@ -422,6 +422,7 @@ const ROUTES = [
   'post /api/v1/circuits/{id}/resume',
   'post /api/v1/circuits/{id}/suspend',
   'post /api/v1/circuits/{id}/versions/{digest}/activate',
+  'post /api/v1/circuits/{id}/versions/{digest}/preload',
   'post /api/v1/circuits/{id}/versions/{digest}/retire',
   'post /api/v1/cluster/invitations',
   'post /api/v1/cluster/workers/{id}/drain',
@@ -494,9 +495,9 @@ describe('the OpenAPI document', () => {
     assert.ok(schemas.size > 30);
   });
 
-  test('the OpenAPI document is below 320 KB, and defines each named schema once', async () => {
+  test('the OpenAPI document is below 330 KB, and defines each named schema once', async () => {
     const text = await (await fetch(`${fixture.gateway.url}/openapi.json`)).text();
-    assert.ok(Buffer.byteLength(text) < 320_000, `${Buffer.byteLength(text)} bytes`);
+    assert.ok(Buffer.byteLength(text) < 330_000, `${Buffer.byteLength(text)} bytes`);
     assert.doesNotMatch(JSON.stringify([served.paths, served.components]), /"title":/);
     assert.doesNotMatch(JSON.stringify(served.paths), /"properties":/);
     const body = (path: string) => served.paths[path].post.responses[202].content['application/json'].schema;
