@@ -41,6 +41,17 @@ describe('readBudget', () => {
     assert.equal(budget.concurrency, 2);
   });
 
+  it('readBudget uses the lower of memory.high and memory.max', () => {
+    const memoryOf = (high: number | 'max', max: number | 'max'): number => {
+      const limits = { '/sys/fs/cgroup/memory.high': `${high}\n`, '/sys/fs/cgroup/memory.max': `${max}\n` };
+      return readBudget(files({ '/proc/self/cgroup': '0::/zkraft.service\n', ...limits }), machine).memoryBytes / GIB;
+    };
+    assert.deepEqual(
+      [memoryOf(4 * GIB, 'max'), memoryOf(4 * GIB, 8 * GIB), memoryOf(8 * GIB, 2 * GIB), memoryOf('max', 'max')],
+      [4, 4, 2, 64],
+    );
+  });
+
   it('readBudget uses the cgroup v1 memory and CPU limits', () => {
     const budget = readBudget(
       files({

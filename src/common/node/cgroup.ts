@@ -36,10 +36,13 @@ export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits
         : [read(`${MOUNT}/cpu${path}/cpu.cfs_quota_us`), read(`${MOUNT}/cpu${path}/cpu.cfs_period_us`)];
     const cores = parseLimit(quota) / parseLimit(period);
     if (cores > 0 && cores < cpus) cpus = cores;
-    const bytes = parseLimit(
-      read(version === 2 ? `${MOUNT}${path}/memory.max` : `${MOUNT}/memory${path}/memory.limit_in_bytes`),
-    );
-    if (bytes > 0 && bytes < UNLIMITED_BYTES) memoryBytes = Math.min(memoryBytes, bytes);
+    // Above memory.high (systemd's MemoryHigh), the kernel does not kill a process, but throttles it heavily.
+    const memoryFiles =
+      version === 2 ? [`${path}/memory.max`, `${path}/memory.high`] : [`/memory${path}/memory.limit_in_bytes`];
+    for (const file of memoryFiles) {
+      const bytes = parseLimit(read(MOUNT + file));
+      if (bytes > 0 && bytes < UNLIMITED_BYTES) memoryBytes = Math.min(memoryBytes, bytes);
+    }
     const pidsMax = parseLimit(read(`${MOUNT}${version === 2 ? '' : '/pids'}${path}/pids.max`));
     if (pidsMax < pids) pids = pidsMax;
   }
