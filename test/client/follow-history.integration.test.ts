@@ -84,6 +84,15 @@ describe('followTree on a simulated chain', () => {
     return followTree(via, tree, { ...defaults, mapping, ...options });
   }
 
+  it('passes blocks without logs on a node whose bloom filters are all ones', async () => {
+    append([1, 2], 3);
+    const { state, block } = await follow(WITH_ROOTS, {
+      fault: ({ method }, honest) =>
+        method === 'eth_getBlockByNumber' ? { ...honest(), logsBloom: `0x${'f'.repeat(512)}` } : honest(),
+    });
+    assert.deepEqual([state, block, await leavesOf()], ['matches_event', chain.head, [1, 2]]);
+  });
+
   describe('history', () => {
     it('applies old events in bulk, and makes a version of each of the newest 100 roots', async () => {
       for (const i of range(150)) put(i % 10 === 0 ? i >> 1 : reference.size, i, i % 3 === 0 ? 1 : 0);

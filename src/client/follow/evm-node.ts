@@ -371,8 +371,12 @@ function select(logs: readonly Log[], { address, topics }: LogFilter): Log[] {
 /** Decodes `0x` and hexadecimal digits. Under jsdom, the libraries for hashes and the ABI reject a `Buffer`. */
 export const bytesOfHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.slice(2), 'hex'));
 
-/** Tests a block's 2048-bit bloom filter, in which each address and topic sets three bits (Yellow Paper, 4.4.1). */
+/**
+ * Tests a block's 2048-bit bloom filter, in which each address and topic sets three bits (Yellow Paper, 4.4.1). A filter
+ * of all ones counts as absent, because Filecoin's Lotus sends it for blocks without logs too.
+ */
 async function mayMatch(logsBloom: string, { address, topics }: LogFilter): Promise<boolean> {
+  if (/^0xf+$/i.test(logsBloom)) return false;
   const { keccak_256: keccak } = await import('@noble/hashes/sha3');
   const bloom = BigInt(`0x0${logsBloom.slice(2)}`);
   const contains = (value: string): boolean => {
