@@ -8,7 +8,8 @@
  * - the sections, in any order, each with an ID (u32), a payload length in bytes (u64) and the payload
  *
  * The reader checks every length against the input and returns views without copying. Unlike snarkjs, the reader
- * rejects duplicate sections, unknown sections and trailing bytes, which different tools could interpret differently.
+ * rejects duplicates of known sections and trailing bytes, which different tools could interpret differently. Each
+ * format's parser decides whether to reject unknown sections.
  */
 import {
   describeFormat,
@@ -77,7 +78,7 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
     const size = view.getBigUint64(4, true);
     at += SECTION_HEADER_BYTES;
     const name = format.sections[id] ?? 'unknown';
-    if (sections.has(id)) fail(format, `has a duplicate section ${id} (${name})`);
+    if (sections.has(id) && id in format.sections) fail(format, `has a duplicate section ${id} (${name})`);
     const remaining = total - at;
     if (size > BigInt(remaining))
       fail(

@@ -1,5 +1,6 @@
 /**
- * Parses .r1cs files, version 1. Specification: iden3/r1csfile, doc/r1cs_bin_format.md.
+ * Parses .r1cs files, version 1. Specification: iden3/r1csfile, doc/r1cs_bin_format.md. As it requires, the parser
+ * ignores sections of unknown types.
  *
  * Each row is a constraint A(w) * B(w) = C(w) on the wire vector w. Wire 0 is the constant 1, followed by outputs,
  * public inputs, private inputs and internal wires. The parser validates all rows but leaves them encoded, because
@@ -7,14 +8,7 @@
  */
 import { R, readInteger, viewOf } from '../../common/core/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
-import {
-  type ContainerFormat,
-  locateSections,
-  prefixReader,
-  rejectUnknownSections,
-  requireSection,
-  type SectionReader,
-} from './container.ts';
+import { type ContainerFormat, locateSections, prefixReader, requireSection, type SectionReader } from './container.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES } from './field-bytes.ts';
 
 export const R1CS_FORMAT: ContainerFormat = {
@@ -94,7 +88,6 @@ export function openR1cs(file: BinaryFile): R1csFile {
 /** Validates an .r1cs file except its rows, and returns its sizes. Throws `r1cs_invalid`. */
 export function readR1csHeader(file: BinaryFile): R1csHeader {
   const sections = locateSections(file, R1CS_FORMAT);
-  rejectUnknownSections(sections, R1CS_FORMAT);
   const readerOf = (id: number): SectionReader => prefixReader(file, sections, id, R1CS_FORMAT);
   const header = readerOf(1);
   const scalarBytes = header.u32();

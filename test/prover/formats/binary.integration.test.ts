@@ -148,7 +148,7 @@ describe('the iden3 file parsers', () => {
       assert.ok((rejectedShares.get(name) ?? 0) > shareMin, `${name}: ${rejectedShares.get(name)}`);
   });
 
-  it('the r1cs, wtns and zkey parsers reject a wrong magic string or version, and duplicate, unknown or missing sections', () => {
+  it('the r1cs, wtns and zkey parsers reject a wrong magic string or version, and duplicate or missing sections', () => {
     for (const [name, bytes, parse, code] of kinds()) {
       assert.equal(
         thrownCode(() => parse(changed(bytes, (copy) => copy.set([0x78])))),
@@ -168,10 +168,6 @@ describe('the iden3 file parsers', () => {
         thrownCode(() => parse(writeContainer(format, [...sections, first]))),
         code,
         `${name} with a duplicate section`,
-      );
-      assert.equal(
-        thrownCode(() => parse(writeContainer(format, [...sections, [11, new Uint8Array()]]))),
-        code,
       );
       for (const [id] of sections) {
         const without = writeContainer(
@@ -194,6 +190,16 @@ describe('the iden3 file parsers', () => {
             `${other} read as ${name}`,
           );
       }
+    }
+  });
+
+  it('the r1cs parser ignores unknown sections, and the wtns and zkey parsers reject them', () => {
+    const unknown = [100, Uint8Array.of(1, 2, 3)] as const;
+    for (const [name, bytes, parse, code] of kinds()) {
+      const format = [R1CS_FORMAT, WTNS_FORMAT, ZKEY_FORMAT].find((f) => f.code === code) ?? R1CS_FORMAT;
+      const parseExtended = () => parse(writeContainer(format, [unknown, ...readContainer(bytes, format), unknown]));
+      if (code === 'r1cs_invalid') assert.deepEqual(parseExtended(), parse(new Uint8Array(bytes)));
+      else assert.equal(thrownCode(parseExtended), code, name);
     }
   });
 
