@@ -57,7 +57,7 @@ const CASES: Readonly<Record<string, readonly [Partial<GpuFacts>, RegExp]>> = {
   ],
   'a driver that crashes while it loads': [
     { log: driver('lvp') + driver('old'), failure: 'crashed with SIGSEGV' },
-    /SIGSEGV .*is old_icd.json\).*DISABLE=old_icd.json/,
+    /SIGSEGV .*is old_icd.json\).*DISABLE=old_icd.json .*1\.3\.234/,
   ],
   'a driver that fails later': [{ failure: 'crashed with SIGSEGV' }, /radeon_icd.json or lvp_icd.json.*=MANIFEST/],
   "an integrated GPU and a stale manifest beside NVIDIA's card": [
@@ -79,12 +79,15 @@ const CASES: Readonly<Record<string, readonly [Partial<GpuFacts>, RegExp]>> = {
     /owner; run .sudo chgrp video \/dev\/nvidiactl/,
   ],
   'a device that a cgroup excludes': [{ devices: [device(RENDER, { error: 'EPERM' })] }, /DeviceAllow/],
-  'a container without its card': [{ accepted: [LLVMPIPE] }, /^no card is visible/],
+  'a container without its card': [
+    { accepted: [LLVMPIPE] },
+    /^no card is visible.*--runtime nvidia --env NVIDIA_VISIBLE_DEVICES=/,
+  ],
   'a variable that hides the card': [{ ...LISTED, devices: NVIDIA }, /unset VK_ICD_FILENAMES/],
   'a log of an unknown format': [{ log: 'Error: other\n', devices: NVIDIA }, /^no installed .*"other"/],
   'a card that a current Mesa does not support': [
     { accepted: [LLVMPIPE], devices: [device(RENDER)] },
-    /^no installed (?!.*apt-get)/,
+    /^no installed (?!.*apt-get).*AMD Instinct.*--backend wasm$/,
   ],
   macOS: [{ platform: 'darwin', log: '' }, /virtual machines; use --backend wasm$/],
   'a requested software adapter': [LISTED, /^no cause$/],

@@ -25,6 +25,8 @@ interface Cause {
 
 const USE_CUDA = 'run a CUDA prover with --backend command (see "Use another prover" in docs/guides/gpu.md)';
 const USE_CPU = 'use --backend wasm';
+/** Docker's flags for NVIDIA's cards. Without the variable, the runtime passes none. */
+const NVIDIA_RUNTIME = '--runtime nvidia --env NVIDIA_VISIBLE_DEVICES=all';
 
 /** Returns the cause to correct first. Returns undefined only if Dawn has an adapter, and no card seems to be missing. */
 export function diagnose(facts: GpuFacts): Cause | undefined {
@@ -78,7 +80,9 @@ function failedDriver(facts: GpuFacts): Cause {
   const name = suspects.length === 1 ? suspects[0] : 'MANIFEST';
   return {
     problem: `${problem} (its manifest is ${suspects.join(' or ')})`,
-    remedy: `update that driver, or skip it with VK_LOADER_DRIVERS_DISABLE=${name} if it is not the card's, or ${USE_CPU}`,
+    remedy:
+      `update that driver, or if it is not the card's, skip it with VK_LOADER_DRIVERS_DISABLE=${name} ` +
+      `(with a Vulkan loader before 1.3.234, move the manifest away), or ${USE_CPU}`,
   };
 }
 
@@ -197,7 +201,7 @@ function noDriver(facts: GpuFacts): Cause | undefined {
       problem: "this host has NVIDIA's devices, but no Vulkan driver for them",
       remedy:
         "add NVIDIA's graphics libraries, which many rented hosts do not allow (Debian: nvidia-vulkan-icd; Ubuntu: " +
-        "libnvidia-gl of the driver's version; Docker: --runtime nvidia --env NVIDIA_DRIVER_CAPABILITIES=all)",
+        `libnvidia-gl of the driver's version; Docker: ${NVIDIA_RUNTIME} --env NVIDIA_DRIVER_CAPABILITIES=all)`,
     };
   }
   if (manifests.length > 0) return undefined;
@@ -229,8 +233,7 @@ function noCard(facts: GpuFacts): Cause | undefined {
   if (devices.length === 0) {
     return {
       problem: 'no card is visible (/dev/dri/renderD* and /dev/nvidia* do not exist)',
-      remedy:
-        "load the card's kernel driver or pass it to the container (Docker: --device /dev/dri or --runtime nvidia)",
+      remedy: `load the card's kernel driver or pass it to the container (Docker: --device /dev/dri, or ${NVIDIA_RUNTIME})`,
     };
   }
   const [said] = captures(log, /^(?:Error|Warning): (?!.*artificially reduced)(.*)\n(?! - While)/gm);
@@ -239,6 +242,6 @@ function noCard(facts: GpuFacts): Cause | undefined {
     problem: `no installed Vulkan driver offers an adapter for ${paths}${said ? ` ("${said}")` : ''}`,
     remedy: hasNvidiaCard(facts)
       ? 'check with nvidia-smi that the card is visible, works and is not partitioned (MIG)'
-      : `get a newer driver or one from the card's maker${newerMesa(facts)}`,
+      : `Mesa has none for cards without graphics, such as AMD Instinct (CDNA); for any other card, get a newer driver or one from its maker${newerMesa(facts)}`,
   };
 }
