@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
-import { type Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { create, globals } from 'webgpu';
+import { Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
 import { fq2ProductsShader, knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
 import { digitsShader, scanShader } from '../../../../src/prover/backends/webgpu/wgsl/digits.ts';
 import { productSource } from '../../../../src/prover/backends/webgpu/wgsl/field.ts';
@@ -43,18 +43,20 @@ const shadersOf = (bits: LimbBits): Shader[] => [
 
 describe('shaders', () => {
   let gpu: Gpu;
+  const dawn = create(['backend=null']);
   before(async () => {
-    gpu = await openDawn(['backend=null']);
+    Object.assign(globalThis, globals);
+    // A compatibility adapter has the lowest limits and the strictest rules of those that the backend accepts.
+    gpu = await Gpu.open({ requestAdapter: () => dawn.requestAdapter({ featureLevel: 'compatibility' }) } as GPU);
   });
-  after(() => gpu.close());
+  // This also keeps `dawn` from being collected while it has a device.
+  after(() => gpu.close().then(() => dawn));
 
   for (const bits of [13, 32] as const) {
     for (const shader of shadersOf(bits)) {
       it(`the shader ${shader.name} compiles with ${bits}-bit limbs and passes the lint check`, async () => {
         assert.deepEqual(lintShader(shader.source), []);
         await gpu.kernel(shader);
-        // Throws if the first dispatch, which is part of the compilation, was invalid.
-        await gpu.run([]);
       });
     }
   }

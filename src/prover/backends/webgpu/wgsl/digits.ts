@@ -78,7 +78,8 @@ export const digitsShader = (): Shader =>
 }`,
   });
 
-export const SCAN_THREADS = 256;
+/** The largest workgroup that every compatibility adapter allows. */
+export const SCAN_THREADS = 128;
 
 /**
  * Builds the prefix-sum shader that replaces each bucket's entry count in `counts` with the offset of that bucket's
