@@ -27,6 +27,7 @@ const gpu = {
   report: { device: 'fake' } as AdapterReport,
   device: { queue: { onSubmittedWorkDone: () => submitted } },
   lost: new Promise<string>((resolve) => (lose = resolve)),
+  operation: (work: () => Promise<unknown>) => work(),
   close: async () => undefined,
 } as unknown as Gpu;
 

@@ -26,28 +26,48 @@ export const productsPerSubmission = (productsPerSecond = PRODUCTS_PER_SECOND): 
   Math.ceil((productsPerSecond * RUN_MS) / 1000);
 
 /**
- * Runs `works` in order, in submissions of about `productsMax` field multiplications. A workgroup is never split across
- * submissions, even if that workgroup alone exceeds the budget.
+ * Runs `works` in order, in submissions of about `productsMax` field multiplications. One submission waits behind the
+ * running one, so that the GPU is not idle until this thread has noticed the end of that one. For the same reason,
+ * `readResults` is called as soon as the last one has been submitted.
  */
 export async function runBounded(
   gpu: Gpu,
   works: readonly Work[],
   productsMax: number,
   signal?: AbortSignal,
+  readResults?: () => Promise<void>,
 ): Promise<void> {
+  let last = Promise.resolve();
+  const enqueue = (submit: () => Promise<void>): Promise<void> => {
+    signal?.throwIfAborted();
+    const previous = last;
+    last = submit();
+    // It can fail while the previous one is awaited.
+    last.catch(() => undefined);
+    return previous;
+  };
+  try {
+    for (const dispatches of submissionsOf(works, productsMax)) await enqueue(() => gpu.run(dispatches));
+    if (readResults) await enqueue(readResults);
+    await last;
+  } finally {
+    await last.catch(() => undefined);
+  }
+}
+
+/** Divides `works` into submissions. A workgroup is never split, even if it alone exceeds the budget. */
+function* submissionsOf(works: readonly Work[], productsMax: number): Generator<Dispatch[]> {
   let dispatches: Dispatch[] = [];
   let left = productsMax;
-  const flush = async (): Promise<void> => {
-    signal?.throwIfAborted();
-    await gpu.run(dispatches);
-    dispatches = [];
-    left = productsMax;
-  };
   for (const { kernel, buffers, threads, numbers, productsAt } of works) {
     for (let first = 0; first < threads; ) {
       const products = Math.max(1, productsAt(first));
       const productsPerWorkgroup = products * kernel.workgroupSize;
-      if (productsPerWorkgroup > left && dispatches.length > 0) await flush();
+      if (productsPerWorkgroup > left && dispatches.length > 0) {
+        yield dispatches;
+        dispatches = [];
+        left = productsMax;
+      }
       const workgroups = Math.max(1, Math.floor(left / productsPerWorkgroup));
       const end = Math.min(threads, first + workgroups * kernel.workgroupSize);
       dispatches.push({ kernel, buffers, threads: end - first, numbers: [first, end, ...numbers] });
@@ -55,5 +75,5 @@ export async function runBounded(
       first = end;
     }
   }
-  if (dispatches.length > 0) await flush();
+  if (dispatches.length > 0) yield dispatches;
 }

@@ -12,6 +12,16 @@ const WORKGROUPS_MAX = 65_535;
 const NUMBERS_BYTES = 64;
 /** Size of a buffer that is bound but not used. It must hold one element of any array that a shader declares. */
 const PLACEHOLDER_BYTES = 256;
+/** WebGPU's kinds of error, causes first: each use of a buffer that found no memory is a validation error. */
+const ERROR_FILTERS = ['out-of-memory', 'internal', 'validation'] as const;
+
+/** The failure of an allocation. WebGPU does not tell how much memory is free, so callers can only try with less. */
+export class GpuMemoryError extends ZkraftError {
+  constructor() {
+    const remedy = 'stop other programs that use the card, or use the wasm backend';
+    super('backend_unavailable', 'the GPU is out of memory', { field: 'backend', remedy });
+  }
+}
 
 /** The identity and capabilities of an adapter. */
 export interface AdapterReport {
@@ -75,7 +85,11 @@ export class Gpu {
   onCompiling: ((shader: string | undefined) => Promise<void> | void) | undefined;
   readonly #kernels = new Map<string, Promise<Kernel>>();
   #lastCompilation: Promise<unknown> = Promise.resolve();
-  #uncapturedError: string | undefined;
+  /** The buffers that the innermost running `operation` has created. */
+  #created: GPUBuffer[] | undefined;
+  /** Number of unfinished calls of `run`, and the time at which it last rose from 0. */
+  #runs = 0;
+  #busySinceMs = 0;
 
   /** Opens a device of Dawn or of `navigator.gpu`. Rejects with `backend_unavailable` and `advice` if there is no adapter. */
   static async open(gpu: GPU, advice?: string): Promise<Gpu> {
@@ -96,9 +110,38 @@ export class Gpu {
     this.device = device;
     this.report = report;
     this.lost = device.lost.then(({ reason, message }) => `${reason}: ${message}`);
-    device.addEventListener('uncapturederror', (event) => {
-      this.#uncapturedError ??= (event as GPUUncapturedErrorEvent).error.message;
-    });
+    this.#openErrorScopes();
+  }
+
+  /** Time for which the GPU has had dispatches to run without a break. 0 if it has none. */
+  get busyMs(): number {
+    return this.#runs === 0 ? 0 : performance.now() - this.#busySinceMs;
+  }
+
+  /**
+   * Runs work that succeeds or fails as a whole, such as a call or the loading of a key. Rejects if the work throws or
+   * causes a WebGPU error, and then destroys the buffers that it created. No error is left for the next operation.
+   *
+   * Operations may be nested, but must not overlap otherwise. The buffers of an inner one that succeeded outlive a
+   * failure of the outer one.
+   */
+  async operation<T>(work: () => Promise<T>): Promise<T> {
+    const outer = this.#created;
+    const created: GPUBuffer[] = [];
+    this.#created = created;
+    try {
+      const result = await work();
+      await this.#checkErrors();
+      return result;
+    } catch (error) {
+      // If one of several shaders has failed, the others are still being compiled.
+      await this.#lastCompilation;
+      for (const buffer of created) buffer.destroy();
+      await this.#checkErrors().catch(() => undefined);
+      throw error;
+    } finally {
+      this.#created = outer;
+    }
   }
 
   /**
@@ -121,9 +164,14 @@ export class Gpu {
     try {
       const kernel = await Kernel.compile(this.device, shader);
       // Some drivers, such as lavapipe, generate the code at the first dispatch. With all numbers 0, it has no work.
-      await this.#submit([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
+      await this.run([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
       return kernel;
     } catch (cause) {
+      if (cause instanceof GpuMemoryError) {
+        // That is not the shader's fault, so a later attempt can succeed.
+        this.#kernels.delete(shader.source);
+        throw cause;
+      }
       const name = this.report.device || this.report.vendor;
       const problem = `the GPU (${name}) cannot compile the shader ${shader.name} ("${messageOf(cause)}")`;
       const remedy = 'update its driver or use the wasm backend';
@@ -136,7 +184,8 @@ export class Gpu {
 
   /**
    * Creates a buffer that holds the given data, or a zeroed buffer of the given size in bytes (a multiple of 4). The
-   * caller must destroy the buffer.
+   * caller must destroy the buffer. If memory is short, the next `run` or `read`, or the `operation`, rejects with a
+   * `GpuMemoryError`.
    */
   buffer(content: number | Uint8Array): GPUBuffer {
     const size = typeof content === 'number' ? content : content.byteLength;
@@ -144,6 +193,7 @@ export class Gpu {
       size,
       usage: GPUBufferUsage.STORAGE | GPUBufferUsage.COPY_SRC | GPUBufferUsage.COPY_DST,
     });
+    this.#created?.push(buffer);
     if (typeof content !== 'number') this.write(buffer, content);
     return buffer;
   }
@@ -154,18 +204,16 @@ export class Gpu {
 
   /** Overwrites buffers with zeros. Call this before destroying any buffer that holds witness-dependent data. */
   wipe(buffers: readonly GPUBuffer[]): void {
-    const encoder = this.device.createCommandEncoder();
-    for (const buffer of buffers) encoder.clearBuffer(buffer);
-    this.device.queue.submit([encoder.finish()]);
+    // WebGPU drops a whole submission if one of its buffers is invalid, as after a failed allocation.
+    for (const buffer of buffers) {
+      const encoder = this.device.createCommandEncoder();
+      encoder.clearBuffer(buffer);
+      this.device.queue.submit([encoder.finish()]);
+    }
   }
 
   /** Runs dispatches in order as one submission, and resolves when the GPU has completed them. */
   async run(dispatches: readonly Dispatch[]): Promise<void> {
-    await this.#submit(dispatches);
-    this.#throwIfFailed();
-  }
-
-  async #submit(dispatches: readonly Dispatch[]): Promise<void> {
     const encoder = this.device.createCommandEncoder();
     const pass = encoder.beginComputePass();
     const uniforms: GPUBuffer[] = [];
@@ -184,8 +232,14 @@ export class Gpu {
     }
     pass.end();
     this.device.queue.submit([encoder.finish()]);
-    await this.device.queue.onSubmittedWorkDone();
     for (const uniform of uniforms) uniform.destroy();
+    if (this.#runs === 0) this.#busySinceMs = performance.now();
+    this.#runs += 1;
+    try {
+      await this.#completed(this.device.queue.onSubmittedWorkDone());
+    } finally {
+      this.#runs -= 1;
+    }
   }
 
   async read(buffer: GPUBuffer, at = 0, bytes = buffer.size - at): Promise<Uint8Array> {
@@ -193,12 +247,14 @@ export class Gpu {
     const encoder = this.device.createCommandEncoder();
     encoder.copyBufferToBuffer(buffer, at, copy, 0, bytes);
     this.device.queue.submit([encoder.finish()]);
-    await copy.mapAsync(GPUMapMode.READ);
-    const content = new Uint8Array(copy.getMappedRange().slice(0));
-    copy.unmap();
-    copy.destroy();
-    this.#throwIfFailed();
-    return content;
+    try {
+      await this.#completed(copy.mapAsync(GPUMapMode.READ));
+      return new Uint8Array(copy.getMappedRange().slice(0));
+    } finally {
+      copy.unmap();
+      this.wipe([copy]);
+      copy.destroy();
+    }
   }
 
   /** Destroys the device. Work that was already submitted still runs to completion. */
@@ -218,15 +274,25 @@ export class Gpu {
     return uniform;
   }
 
-  /**
-   * Throws the first WebGPU error since the previous check, if any. Dawn reports these errors as events instead of
-   * throwing them from the call that failed.
-   */
-  #throwIfFailed(): void {
-    if (this.#uncapturedError === undefined) return;
-    const text = this.#uncapturedError;
-    this.#uncapturedError = undefined;
-    throw new Error(`WebGPU error: ${text}`);
+  /** Waits for `work`. Rejects with a WebGPU error that preceded it, in preference to its own. */
+  async #completed(work: Promise<unknown>): Promise<void> {
+    for (const outcome of await Promise.allSettled([this.#checkErrors(), work])) {
+      if (outcome.status === 'rejected') throw outcome.reason;
+    }
+  }
+
+  #openErrorScopes(): void {
+    for (const filter of ERROR_FILTERS.toReversed()) this.device.pushErrorScope(filter);
+  }
+
+  /** Rejects if there has been a WebGPU error since the previous check. WebGPU's own functions do not throw them. */
+  async #checkErrors(): Promise<void> {
+    const closed = ERROR_FILTERS.map(() => this.device.popErrorScope());
+    this.#openErrorScopes();
+    const [memory, ...others] = await Promise.all(closed);
+    if (memory) throw new GpuMemoryError();
+    const error = others.find(Boolean);
+    if (error) throw new Error(`WebGPU error: ${error.message}`);
   }
 }
 

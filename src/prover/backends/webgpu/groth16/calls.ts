@@ -5,10 +5,10 @@ import { type Gpu, tune } from '../device/index.ts';
 import type { CallHandler, GpuCalls } from '../host/protocol.ts';
 import { ResidentKeys } from './resident-key.ts';
 
-const keysOf = new WeakMap<Gpu, Promise<ResidentKeys>>();
+const keysOf = new WeakMap<Gpu, ResidentKeys>();
 
-function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
-  const known = keysOf.get(gpu) ?? tune(gpu).then((tuning) => new ResidentKeys(gpu, tuning));
+async function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
+  const known = keysOf.get(gpu) ?? new ResidentKeys(gpu, await tune(gpu));
   keysOf.set(gpu, known);
   return known;
 }
@@ -21,10 +21,10 @@ export const loadKey: CallHandler<GpuCalls['load-key']> = async ({ digest, zkey 
 };
 
 export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest }, { gpu, payload, signal }) => {
-  const key = (await residentKeys(gpu)).get(digest);
-  if (key === undefined) return null;
+  const keys = await residentKeys(gpu);
   const before = process.cpuUsage();
-  const msms = await key.computeMsms(payload, signal);
+  const msms = await keys.computeMsms(digest, payload, signal);
+  if (msms === undefined) return null;
   const { user, system } = process.cpuUsage(before);
   return { ...msms, cpuMs: (user + system) / 1_000 };
 };

@@ -117,7 +117,7 @@ async function runCall(handlers: Loaders, { id, kind, args }: CallMessage, conte
     if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
     const handler = await load();
     signal.throwIfAborted();
-    const result = await handler(args, context);
+    const result = await gpu.operation(() => handler(args, context));
     await send({ type: 'done', id, result });
   } catch (thrown) {
     await send({ type: 'failed', id, error: packError(thrown) });

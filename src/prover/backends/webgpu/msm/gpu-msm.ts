@@ -7,7 +7,7 @@ import { type Gpu, productsPerSubmission, runBounded } from '../device/index.ts'
 import type { GroupName } from '../wgsl/curve.ts';
 import type { LimbBits } from '../wgsl/index.ts';
 import { compileMsmKernels, type MsmKernels, MsmScratch, msmDispatches } from './dispatches.ts';
-import { affineBytes, planTable, pointBytes, pointsMax, type TablePlan, tableBytes, workBytes } from './plan.ts';
+import { affineBytes, planTable, pointBytes, pointsMax, type TablePlan, workBytes } from './plan.ts';
 import { buildMultiples } from './table.ts';
 
 export interface FixedPoints {
@@ -64,34 +64,36 @@ interface Parts {
   readonly productsMax: number;
 }
 
+/** Divides the finite points among tables, and plans each. Uses no GPU memory. */
+export function planTables(gpu: Gpu, points: FixedPoints): Pick<Table, 'plan' | 'runs'>[] {
+  const { group, sections, tableBytesMax = TABLE_BYTES_MAX } = points;
+  const { bindingBytesMax } = gpu.report.limits;
+  const all = sections.map((bytes, section): Run => ({ section, indices: finitePoints(bytes, affineBytes(group)) }));
+  const count = all.reduce((sum, { indices }) => sum + indices.length, 0);
+  // If several tables are needed, split the points evenly among them. All tables have the same memory budget, so a
+  // table with more points would have room for fewer precomputed multiples per point.
+  const parts = Math.ceil(count / (points.pointsMax ?? pointsMax(group, bindingBytesMax)));
+  return Array.from({ length: parts }, (_, part) => {
+    const first = Math.floor((part * count) / parts);
+    const end = Math.floor(((part + 1) * count) / parts);
+    const plan = planTable(group, end - first, { bindingBytesMax, tableBytesMax: tableBytesMax / parts });
+    return { plan, runs: runsBetween(all, first, end) };
+  });
+}
+
 export class GpuMsm {
-  /** Bytes of GPU memory that the precomputed tables occupy until `destroy` is called. */
-  readonly bytes: number;
   readonly #gpu: Gpu;
   readonly #state: Parts;
 
   static async create(gpu: Gpu, limbBits: LimbBits, points: FixedPoints): Promise<GpuMsm> {
-    const { group, sections, tableBytesMax = TABLE_BYTES_MAX } = points;
+    const { group, sections } = points;
     const { bindingBytesMax } = gpu.report.limits;
     const productsMax = productsPerSubmission(points.productsPerSecond);
-    const all = sections.map((bytes, section): Run => ({ section, indices: finitePoints(bytes, affineBytes(group)) }));
-    const count = all.reduce((sum, { indices }) => sum + indices.length, 0);
     const tables: Table[] = [];
-    // If several tables are needed, split the points evenly among them. All tables have the same memory budget, so a
-    // table with more points would have room for fewer precomputed multiples per point.
-    const parts = Math.ceil(count / (points.pointsMax ?? pointsMax(group, bindingBytesMax)));
-    for (let part = 0; part < parts; part++) {
-      const runs = runsBetween(all, Math.floor((part * count) / parts), Math.floor(((part + 1) * count) / parts));
-      const indices = concatenated(runs);
-      const plan = planTable(group, indices.length, { bindingBytesMax, tableBytesMax: tableBytesMax / parts });
-      const multiples = await buildMultiples(
-        gpu,
-        limbBits,
-        plan,
-        pointsOfRuns(sections, runs, affineBytes(group)),
-        productsMax,
-      );
-      tables.push({ plan, runs, multiples, indices: gpu.buffer(new Uint8Array(indices.buffer)) });
+    for (const { plan, runs } of planTables(gpu, points)) {
+      const bases = pointsOfRuns(sections, runs, affineBytes(group));
+      const multiples = await buildMultiples(gpu, limbBits, plan, bases, productsMax);
+      tables.push({ plan, runs, multiples, indices: gpu.buffer(new Uint8Array(concatenated(runs).buffer)) });
     }
     return new GpuMsm(gpu, {
       group,
@@ -105,7 +107,6 @@ export class GpuMsm {
   private constructor(gpu: Gpu, state: Parts) {
     this.#gpu = gpu;
     this.#state = state;
-    this.bytes = state.tables.reduce((sum, { plan, indices }) => sum + tableBytes(plan) + indices.size, 0);
   }
 
   /**
@@ -153,8 +154,8 @@ export class GpuMsm {
           point += indices.length;
           return run;
         });
-        await runBounded(gpu, msmDispatches(kernels, plan, table, work, runs, count), productsMax, signal);
-        bytes.set(await gpu.read(work.sums, 0, count * sumBytes), first * sumBytes);
+        const readSums = async () => bytes.set(await gpu.read(work.sums, 0, count * sumBytes), first * sumBytes);
+        await runBounded(gpu, msmDispatches(kernels, plan, table, work, runs, count), productsMax, signal, readSums);
       }
     } finally {
       // Zero the scratch buffers before freeing them, because their contents are derived from the private witnesses.

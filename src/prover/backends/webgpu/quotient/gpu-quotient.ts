@@ -73,11 +73,10 @@ export class GpuQuotient {
       throw new ZkraftError('backend_unavailable', text, { field: 'backend', remedy: 'use the wasm backend' });
     }
     const productsMax = productsPerSubmission(productsPerSecond);
-    const [rowsKernel, scalarsKernel, transforms] = await Promise.all([
-      gpu.kernel(rowsShader(limbBits, kind)),
-      gpu.kernel(scalarsShader(limbBits, kind)),
-      Transforms.create(gpu, limbBits, header.domainSize, kind === 'odd' ? 'odd' : 'derivative', productsMax),
-    ]);
+    const rowsKernel = await gpu.kernel(rowsShader(limbBits, kind));
+    const scalarsKernel = await gpu.kernel(scalarsShader(limbBits, kind));
+    const move = kind === 'odd' ? 'odd' : 'derivative';
+    const transforms = await Transforms.create(gpu, limbBits, header.domainSize, move, productsMax);
     return new GpuQuotient(gpu, {
       kind,
       points: folded?.rows ?? header.domainSize,

@@ -116,7 +116,7 @@ export interface HashBlocksArgs extends LevelsSpec {
   readonly path: string;
 }
 
-const hashers = new WeakMap<Gpu, Promise<GpuTreeHasher>>();
+const hashers = new WeakMap<Gpu, GpuTreeHasher>();
 
 /**
  * Handles a `hash-blocks` call: reads leaves from the exchange file and writes the inner tree nodes to the same file.
@@ -126,12 +126,9 @@ export async function hashBlocks(
   args: HashBlocksArgs,
   { gpu, signal }: { readonly gpu: Gpu; readonly signal: AbortSignal },
 ): Promise<number> {
-  let creating = hashers.get(gpu);
-  if (creating === undefined) {
-    creating = GpuTreeHasher.create(gpu);
-    hashers.set(gpu, creating);
-  }
-  const hasher = await creating;
+  // The hasher is created in an operation of its own, so that it keeps its buffer if this call fails.
+  const hasher = hashers.get(gpu) ?? (await gpu.operation(() => GpuTreeHasher.create(gpu)));
+  hashers.set(gpu, hasher);
   const { path, count } = args;
   const file = openSync(path, 'r+');
   try {
