@@ -1,6 +1,5 @@
 /** A preload that puts a fault between the GPU process and Dawn. See `withDriverFault` in gpu-adapters.ts. */
 import { writeSync } from 'node:fs';
-import { createRequire } from 'node:module';
 
 export interface DriverFault {
   /** Uses Dawn's null backend, which compiles shaders and runs nothing, as a hardware or a software adapter. */
@@ -12,8 +11,8 @@ export interface DriverFault {
   readonly miscompile?: { readonly within: string; readonly from: string; readonly to: string };
 }
 
-function install({ pretend, hang, compiler, miscompile }: DriverFault): void {
-  const { create, globals } = createRequire(import.meta.url)('webgpu') as typeof import('webgpu');
+async function install({ pretend, hang, compiler, miscompile }: DriverFault): Promise<void> {
+  const { create, globals } = await import('webgpu');
   Object.assign(globalThis, globals);
   const stuck = (): Promise<never> => {
     writeSync(2, 'stuck\n');
@@ -52,4 +51,4 @@ function install({ pretend, hang, compiler, miscompile }: DriverFault): void {
   }
 }
 
-if (process.argv[1]?.endsWith('gpu-process.js')) install(JSON.parse(process.env.DRIVER_FAULT ?? '{}'));
+if (process.argv[1]?.endsWith('gpu-process.js')) await install(JSON.parse(process.env.DRIVER_FAULT ?? '{}'));

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import { createProver } from '../../../../src/prover/index.ts';
 import { onEachGpuAdapter } from '../../../support/gpu-adapters.ts';
+import type { Result } from './device-body.ts';
 
 const PRODUCTS = new URL('../../../support/gpu-products.js', import.meta.url);
 
@@ -24,6 +26,28 @@ describe('GPU test adapters', () => {
       assert.match(adapter.toLowerCase(), EXPECTED[name] ?? /./);
     },
   );
+});
+
+describe('the device', () => {
+  onEachGpuAdapter('an invalid buffer does not prevent a wipe, and a waiting thread sleeps', async (run) => {
+    const { wiped, pollsPerMs } = await run<Result>(new URL('./device-body.js', import.meta.url));
+    assert.deepEqual([...wiped], [0, 0, 0, 0]);
+    // A loaded machine only lowers this rate. A thread that never sleeps polls dozens of times in a millisecond.
+    assert.ok(pollsPerMs < 4, `${pollsPerMs} polls per ms`);
+  });
+
+  const flag = '--no-experimental-require-module';
+  it('Dawn loads where Node cannot require an ES module', async (t) => {
+    const original = process.env;
+    // A Node that lacks the flag also lacks the feature.
+    const NODE_OPTIONS = process.allowedNodeEnvironmentFlags.has(flag) ? flag : '';
+    process.env = { ...original, NODE_OPTIONS };
+    t.after(() => {
+      process.env = original;
+    });
+    await using host = new GpuHost({ dawn: ['backend=null'] });
+    assert.match((await host.run('report', null)).device, /null/i);
+  });
 });
 
 describe('webgpu backend selection', () => {

@@ -33,6 +33,12 @@ describe('a host without a usable card', { skip }, () => {
     assert.match(info({}, '--zkp-gpu-adapter=0'), /the index 0; .*loader is installed, but finds no driver/);
   });
 
+  it('no driver, where Node cannot require an ES module', () => {
+    const flag = '--no-experimental-require-module';
+    const NODE_OPTIONS = process.allowedNodeEnvironmentFlags.has(flag) ? flag : '';
+    assert.match(info({ env: { NODE_OPTIONS } }), /loader is installed, but finds no driver/);
+  });
+
   it('a device that the user may not open', () => {
     const expected = `no permission to open /dev/dri/renderD128, which belongs to the group .*--group-add ${DEVICE_GID}`;
     assert.match(info({ devices: { 'dri/renderD128': '060' } }), new RegExp(expected));

@@ -94,7 +94,8 @@ describe('a backlog', () => {
     it(`of assignments with ${size} tasks runs at 85% of the sum of two equal speeds`, async (t) => {
       const eachMs = (MERKLE.singleMs + (size - 1) * MERKLE.itemMs) / size / 2;
       const host = await warmHost(t, { gpuMs: eachMs });
-      const { perSecond, gpuShare } = await host.simulate(host.backlog(size, 4_000, 14_000));
+      // Results arrive in bursts, which move the rate of ten seconds by up to a tenth.
+      const { perSecond, gpuShare } = await host.simulate(host.backlog(size, 4_000, 34_000));
       assert.ok(perSecond >= (0.85 * 2_000) / eachMs, `${perSecond} proofs/s`);
       assert.ok(gpuShare > 0.4 && gpuShare < 0.6, `${gpuShare}`);
       // The simulated times vary, so a single call can be late.

@@ -63,7 +63,7 @@ export interface HostShape {
   /** Time of the GPU for each proof of a call, and for the call itself. Without `gpuMs`, the backend is `wasm`. */
   readonly gpuMs?: number;
   readonly latencyMs?: number;
-  /** CPU time that the GPU process reports, as a part of a call's duration. */
+  /** CPU time that the GPU process takes from the threads, as a part of a call's duration. Default `WAITING.load`. */
   readonly driverLoad?: number;
   readonly keysMax?: number;
 }
@@ -73,6 +73,11 @@ const TURNAROUND_MS = 10;
 /** Interval at which a worker tells the leader its slots. */
 const RESIZE_MS = 500;
 const KEY_LOAD_MS = 1_000;
+/**
+ * The measured cost of waiting for the GPU: the part of a core that polling takes, and the time by which its sleeps
+ * lengthen a call. See docs/design/prover.md#waiting-for-the-gpu.
+ */
+const WAITING = { load: 0.05, delayMs: 5 };
 const REAL_TIMERS = { setTimeout, clearTimeout };
 
 interface Queued {
@@ -237,7 +242,9 @@ export class SimulatedHost {
       this.#running.add(entry);
       this.longestWaitMs = Math.max(this.longestWaitMs, this.nowMs - entry.queuedAtMs);
       const [ms, result] = this.#perform(entry.call);
-      void this.sleep(this.#varied(ms)).then(() => {
+      const { threads, driverLoad = WAITING.load } = this.shape;
+      const cores = this.#gpuFreeAtMs > this.nowMs ? threads - driverLoad : threads;
+      void this.sleep((this.#varied(ms) * threads) / cores).then(() => {
         this.#running.delete(entry);
         entry.resolve(result);
         this.#startCalls();
@@ -312,7 +319,7 @@ export class SimulatedHost {
       if (this.keys.size > (this.shape.keysMax ?? 8)) this.keys.delete(oldest);
     },
     computeMsms: async (digest, witnesses, count, signal) => {
-      const { costs, gpuMs = 0, latencyMs = 30, driverLoad = 0.1 } = this.shape;
+      const { costs, gpuMs = 0, latencyMs = 30, driverLoad = WAITING.load } = this.shape;
       if (!this.keys.has(digest)) return undefined;
       const msms = new Uint8Array(count * MSM_RESULT_BYTES);
       const ids = Array.from({ length: count }, (_, i) => {
@@ -322,7 +329,7 @@ export class SimulatedHost {
         return (witnesses.buffer instanceof SharedArrayBuffer && this.#idAt(witnesses, at)) || [];
       }).flat();
       if (ids.length > 0) this.gpuCalls.push({ ids, wasBusy: this.#gpuFreeAtMs > this.nowMs });
-      const ms = this.#varied(latencyMs + count * gpuMs);
+      const ms = this.#varied(latencyMs + count * gpuMs) + WAITING.delayMs;
       await this.#occupyGpu(ms);
       if (signal.aborted) throw abortedError();
       this.onGpuCall(ids);

@@ -2,20 +2,22 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { pathToFileURL } from 'node:url';
 import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
 import { findDeviceFiles } from './device-files.ts';
 import { diagnose, type GpuFacts } from './diagnosis.ts';
 import { type AdapterReport, Gpu } from './gpu.ts';
+import { sleepBetweenPolls } from './polling.ts';
 
 /** Strong references to Dawn instances. Dawn aborts if an instance is garbage-collected while it has a live device. */
 const instances = new Set<GPU>();
 
 /**
- * Loads Dawn (the optional `webgpu` package) and creates an instance. Throws `backend_unavailable` if the package
- * cannot be loaded.
+ * Loads Dawn (the optional `webgpu` package) and creates an instance. Rejects with `backend_unavailable` if the
+ * package cannot be loaded.
  */
-function startDawn(options: readonly string[]): GPU {
-  const { create, globals } = load();
+async function startDawn(options: readonly string[]): Promise<GPU> {
+  const { create, globals } = await load();
   Object.assign(globalThis, globals);
   const gpu = create([...options]);
   instances.add(gpu);
@@ -24,9 +26,12 @@ function startDawn(options: readonly string[]): GPU {
 
 const require = createRequire(import.meta.url);
 
-function load(): typeof import('webgpu') {
+/** Returns the URL to import. The package is an ES module, which Node 21 and Node 22 before 22.12 cannot `require`. */
+const dawnUrl = (): string => pathToFileURL(require.resolve('webgpu')).href;
+
+async function load(): Promise<typeof import('webgpu')> {
   try {
-    return require('webgpu') as typeof import('webgpu');
+    return await import(dawnUrl());
   } catch (cause) {
     const isInstalled =
       (cause as NodeJS.ErrnoException).code !== 'MODULE_NOT_FOUND' || messageOf(cause).includes('dawn.node');
@@ -43,7 +48,7 @@ function load(): typeof import('webgpu') {
  * shaders without running them. Rejects with `backend_unavailable` if there is no adapter or no `webgpu` package.
  */
 export async function openDawn(options: readonly string[] = []): Promise<Gpu> {
-  return await Gpu.open(startDawn(options)).catch(async (error: unknown) => {
+  const gpu = await Gpu.open(await startDawn(options)).catch(async (error: unknown) => {
     if (error instanceof ZkraftError) throw noGpuError(await findFacts());
     const [reason] = messageOf(error).split('\n');
     const remedy = 'check that the card has free memory, update its driver, or use --backend wasm';
@@ -52,6 +57,8 @@ export async function openDawn(options: readonly string[] = []): Promise<Gpu> {
       remedy,
     });
   });
+  sleepBetweenPolls(gpu);
+  return gpu;
 }
 
 export interface FoundAdapter {
@@ -71,7 +78,7 @@ const NO_MATCH = 'adapter=no such adapter';
 const LISTED = /backend: '([^']*)', name: '(.*)'$/gm;
 
 async function dawnAdapters(): Promise<readonly FoundAdapter[]> {
-  const gpu = startDawn([NO_MATCH]);
+  const gpu = await startDawn([NO_MATCH]);
   try {
     await gpu.requestAdapter();
     return [];
@@ -87,9 +94,10 @@ const LISTING_TIMEOUT_MS = 30_000;
 
 /** Lists the adapters in a new process with further environment variables. */
 function runListing(variables: NodeJS.ProcessEnv, signal?: AbortSignal): Promise<Pick<GpuFacts, 'log' | 'failure'>> {
-  const program = `const gpu = require(process.argv[1]).create(['${NO_MATCH}']);
-    (async () => gpu.requestAdapter())().catch((error) => console.error(error.message))`;
-  const args = ['--eval', program, require.resolve('webgpu')];
+  const program = `import(process.argv[1])
+    .then(({ create }) => (globalThis.gpu = create(['${NO_MATCH}'])).requestAdapter())
+    .catch((error) => console.error(error.message))`;
+  const args = ['--eval', program, dawnUrl()];
   const env = { ...process.env, ...variables };
   const options = { env, signal, timeout: LISTING_TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
   return new Promise((resolve) => {

@@ -15,13 +15,13 @@ export interface Tuning {
 }
 
 /**
- * Minimum duration of a benchmark run that gives a reliable measurement. A shorter run is repeated with more threads,
- * up to `THREADS_MAX`.
+ * Minimum duration of a benchmark run that gives a reliable measurement, although its end is noticed about 2 ms late
+ * (polling.ts). A shorter run is repeated with four times the threads, or from `THREADS_MAX` on, the rounds.
  */
-const TRIAL_MS = 8;
+const TRIAL_MS = 32;
 const THREADS_FIRST = 1 << 12;
 const THREADS_MAX = 1 << 20;
-const ROUNDS = 64;
+const ROUNDS_FIRST = 64;
 
 /**
  * Builds the benchmark shader, which uses a series of dependent multiplications to raise each of the `count` values in
@@ -55,25 +55,29 @@ export async function tune(gpu: Gpu): Promise<Tuning> {
 
 async function productsPerSecond(gpu: Gpu, limbBits: LimbBits): Promise<number> {
   const kernel = await gpu.kernel(productsShader(limbBits));
-  for (let threads = THREADS_FIRST; ; threads *= 4) {
-    const elements = gpu.buffer(wordsOf(Array.from({ length: threads }, (_, i) => BigInt(i + 2))));
+  let values: Uint8Array = new Uint8Array();
+  for (let products = THREADS_FIRST * ROUNDS_FIRST; ; products *= 4) {
+    const threads = Math.min(THREADS_MAX, products / ROUNDS_FIRST);
+    const rounds = products / threads;
+    if (values.length < 32 * threads) values = wordsOf(Array.from({ length: threads }, (_, i) => BigInt(i + 2)));
+    const elements = gpu.buffer(values);
     const dispatch = { kernel, buffers: [elements], threads };
     await gpu.run([{ ...dispatch, numbers: [threads, 1] }]);
     const startMs = performance.now();
-    await gpu.run([{ ...dispatch, numbers: [threads, ROUNDS] }]);
+    await gpu.run([{ ...dispatch, numbers: [threads, rounds] }]);
     const ms = performance.now() - startMs;
     const first = await gpu.read(elements, 0, 32);
     elements.destroy();
-    checkFirst(first, limbBits, gpu);
-    if (ms >= TRIAL_MS || threads >= THREADS_MAX) return Math.round((threads * ROUNDS * 1000) / ms);
+    checkFirst(first, limbBits, rounds, gpu);
+    if (ms >= TRIAL_MS) return Math.round((products * 1000) / ms);
   }
 }
 
-function checkFirst(bytes: Uint8Array, limbBits: LimbBits, { report }: Gpu): void {
+function checkFirst(bytes: Uint8Array, limbBits: LimbBits, rounds: number, { report }: Gpu): void {
   const { factor } = LIMB_FORMS[limbBits];
   const start = Fr.mul(2n, Fr.inverse(factor % Fr.modulus));
-  // The warm-up run squares the element, and the timed run raises the square to the power ROUNDS + 1.
-  const expected = Fr.mul(Fr.pow(Fr.square(start), BigInt(ROUNDS + 1)), factor % Fr.modulus);
+  // The warm-up run squares the element, and the timed run raises the square to the power rounds + 1.
+  const expected = Fr.mul(Fr.pow(Fr.square(start), BigInt(rounds + 1)), factor % Fr.modulus);
   const [found] = integersOf(bytes);
   if (found === expected) return;
   const text = `the GPU ${report.description || report.device} computed an incorrect product in a multiplication test`;
