@@ -325,6 +325,7 @@ export class Leader {
     this.#cancellations.start();
     this.status.start();
     this.#admin.start();
+    if (this.#database.isOwned) void this.rollouts.refresh();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
     this.#every(SAMPLE_INTERVAL_MS, () => this.#saturation.sample());
     this.#every(PREEMPTION_INTERVAL_MS, () => {

@@ -181,12 +181,13 @@ function rollingOut(t: TestContext, ...preloads: (Partial<CircuitPreload> | null
   const ticking = setInterval(() => t.mock.timers.tick(100), 1);
   t.after(() => clearInterval(ticking));
   const requests: string[] = [];
+  const versions: object[] = [{ is_default: true, preload: null }];
   const fetch: typeof globalThis.fetch = async (url) => {
     const preload = preloads[Math.min(requests.length, preloads.length - 1)];
     requests.push((url as URL).href.split('/circuits/c')[1] ?? '');
-    return Response.json({ circuit: { circuit_version: 'abcdef', workers_loaded: 1, preload } });
+    return Response.json({ circuit: { circuit_version: 'abcdef', workers_loaded: 1, preload, versions } });
   };
-  return { requests, client: createClient({ url: 'http://localhost', fetch }) };
+  return { requests, versions, client: createClient({ url: 'http://localhost', fetch }) };
 }
 
 test('an activation with wait requests the version, again if that request ends, and waits for the last worker', async (t) => {
@@ -196,6 +197,13 @@ test('an activation with wait requests the version, again if that request ends, 
   const [poll, whole] = ['?version=abcdef', '/versions/abcdef'];
   assert.deepEqual(requests, ['/versions/abcd/preload', poll, poll, `${whole}/preload`, poll, `${whole}/activate`]);
   assert.deepEqual(pending, [2, 0]);
+});
+
+test('an activation with wait fails if another version has been requested in its place', async (t) => {
+  const { client, requests, versions } = rollingOut(t, null, undefined);
+  versions.push({ circuit_version: '1234', is_default: false, preload: null });
+  await assert.rejects(client.activateCircuitVersion('c', 'abcd', { wait: true }), { code: 'circuit_in_use' });
+  assert.equal(requests.length, 2);
 });
 
 for (const [preload, message] of [

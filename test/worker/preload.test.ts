@@ -70,7 +70,14 @@ function setUp(t: TestContext, limits: { cacheBytesMax?: number; loadedMax?: num
     }
     if (!signal.aborted) prover.loadedCircuits.push(digest);
   };
-  const tasks = { running: 0, awaited: [] as string[], awaitedCircuits: () => tasks.awaited };
+  const tasks = {
+    running: 0,
+    awaited: [] as string[],
+    awaitedCircuits: (): string[] => tasks.awaited,
+    get busyMs(): number {
+      return tasks.running * clock.nowMs();
+    },
+  };
   const preloader = new Preloader({
     circuits,
     prover: { warm, loadedCircuits: prover.loadedCircuits },
@@ -153,6 +160,37 @@ test("an owner's versions take at most a third of the time, and do not hold up a
   );
 });
 
+test("the pauses of a load do not lengthen the wait of its owner's next one", async (t) => {
+  const { advance, loads, preloader, tasks } = setUp(t);
+  tasks.running = 1;
+  preloader.follow([requestFor(a), requestFor(b)]);
+  await advance(10 * LOAD_MS);
+  assert.equal(loads[1]?.atMs, (5 + 2) * LOAD_MS);
+});
+
+test('a task whose circuit is on the disk does not stop a preload', async (t) => {
+  const { advance, loads, preloader, prover, runTask } = setUp(t, { loadedMax: 1 });
+  for (const circuit of [a, b]) await runTask(circuit);
+  preloader.follow([requestFor(c)]);
+  await advance(STEP_MS);
+  await runTask(a);
+  await advance(LOAD_MS);
+  assert.deepEqual([prover.loadedCircuits, loads.length], [[c.digest], 1]);
+});
+
+test("a key's load keeps the circuits that came into use during the download, but not another owner's requests", async (t) => {
+  const { advance, loads, preloader, runTask, stalled } = setUp(t);
+  await runTask(a);
+  await advance(UNUSED_MS);
+  stalled.add(b.zkeyDigest);
+  preloader.follow([requestFor(b), requestFor(c, { owner: 'eve' })]);
+  await advance(STEP_MS);
+  await runTask(a);
+  stalled.clear();
+  await advance(STEP_MS);
+  assert.deepEqual(loads[0]?.background.kept, new Set([a.digest, b.digest]));
+});
+
 test('the download of a version stops when the leader requests another in its place', async (t) => {
   const { advance, onDisk, preloader, results, stalled } = setUp(t);
   stalled.add(a.zkeyDigest);
@@ -206,9 +244,9 @@ test('a preload does not make the worker open a circuit in use again', async (t)
 });
 
 test('a worker that lacks the memory, at first or during the load, keeps only the files', async (t) => {
-  for (const isShortAtFirst of [true, false]) {
+  for (const code of ['overloaded', 'circuit_too_large', undefined] as const) {
     const { advance, loads, onDisk, preloader, prover, results } = setUp(t);
-    if (isShortAtFirst) prover.error = new ZkraftError('overloaded', 'no spare memory');
+    prover.error = code && new ZkraftError(code, 'no room');
     preloader.follow([requestFor(a)]);
     await advance(STEP_MS);
     loads[0]?.background.onShortage();

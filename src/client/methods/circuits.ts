@@ -62,6 +62,14 @@ const QUICK_HASH_BYTES = 8 * 2 ** 20;
 
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
 
+/** Throws if workers are loading another version. If two waits repeated their requests, neither would end. */
+function requireNoRival({ circuit_id: circuitId, versions }: Circuit): void {
+  const rival = versions.find(({ is_default: isDefault, preload }) => !isDefault && preload !== undefined);
+  if (rival === undefined) return;
+  const message = `the version of ${circuitId} was not activated, because version ${rival.circuit_version} was staged or requested meanwhile`;
+  throw new ZkraftError('circuit_in_use', message, { remedy: 'repeat the activation of the version that you want' });
+}
+
 function preloadTimeout(circuitId: string, preload: Circuit['preload'], cause: unknown): ZkraftError {
   let problem = 'no leader has counted its workers';
   let remedy = 'check the network with zkraft status, and try again';
@@ -145,8 +153,9 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
         const preload: Circuit['preload'] = circuit.preload;
         if (preload) options.onProgress?.({ ...preload, workers_loaded: circuit.workers_loaded });
         if (preload?.workers_pending === 0) return digest;
+        if (preload === undefined) requireNoRival(circuit);
         await pause(PROGRESS_MS, deadline.signal);
-        // A request ends after an hour, or when another version is requested.
+        // A request ends after an hour. If the version was suspended or retired instead, a new request says so.
         circuit = await client[preload === undefined ? 'preloadCircuitVersion' : 'getCircuit'](
           circuitId,
           digest,

@@ -4,7 +4,7 @@
  * A worker never generates or chooses a proving key. The assignment identifies a manifest by digest, the manifest
  * identifies each file by digest, and every file is verified before use. Tasks that need the same circuit share one
  * load operation, and each owner's circuits are loaded one at a time. If its tasks are cancelled, a load continues for
- * later tasks, but only until a task waits for another circuit. So does a preload.
+ * later tasks, but only until a task waits for another circuit. A preload continues until a task needs a download.
  */
 import { setMaxListeners } from 'node:events';
 import { buffer } from 'node:stream/consumers';
@@ -229,7 +229,7 @@ export class Circuits {
 
   /**
    * Like `get`, for a circuit that no task needs yet. It evicts none of the `kept` circuits, and returns undefined if the
-   * disk cache has no room beside them. If a task waits for another circuit, `stop` is aborted with `cancelled`. The
+   * disk cache has no room beside them. If a task needs another download, `stop` is aborted with `cancelled`. The
    * caller must abort it after use, and before the next preload.
    */
   async preload(
@@ -238,7 +238,7 @@ export class Circuits {
     stop: AbortScope,
   ): Promise<CircuitArtifacts | undefined> {
     const { signal } = stop;
-    const description = await this.#description(digest, signal);
+    const description = this.#described.get(digest) ?? (await this.#describe(digest, signal));
     const end = (): void => {
       this.#preload = undefined;
       for (const load of this.#loads) if (load.giveWay) this.#stopIfUnwanted(load);
@@ -276,8 +276,10 @@ export class Circuits {
     const loading = new Set([...this.#loads].map(({ digest }) => digest));
     const isLoaded = (digest: string): boolean => !loading.has(digest) && this.#loaded.get(digest) !== undefined;
     if ([...wanted].every(isLoaded)) return;
-    for (const load of this.#loads) this.#stopIfUnwanted(load);
-    if (this.#preload && !wanted.has(this.#preload.digest)) this.#preload.stop.abort(unwantedError());
+    const preload = this.#preload;
+    for (const load of this.#loads) if (load.digest !== preload?.digest) this.#stopIfUnwanted(load);
+    const onDisk = [...this.#cached.keys(), preload?.digest];
+    if ([...wanted].some((digest) => !onDisk.includes(digest))) preload?.stop.abort(unwantedError());
   }
 
   #stopIfUnwanted({ digest, stop }: Load): void {
@@ -293,10 +295,10 @@ export class Circuits {
     return untilAborted(shared(this.#describing, digest, read), signal);
   }
 
-  async #describe(digest: string): Promise<Description> {
+  async #describe(digest: string, signal = this.#stop.signal): Promise<Description> {
     const bytes = await this.#options.artifacts.blobs
       .get(digest)
-      .catch(() => this.#downloadToMemory(digest, MANIFEST_BYTES_MAX, this.#stop.signal));
+      .catch(() => this.#downloadToMemory(digest, MANIFEST_BYTES_MAX, signal));
     const description = describe(digest, bytes);
     this.#described.set(digest, description, description.manifest.owner);
     return description;
@@ -309,12 +311,12 @@ export class Circuits {
     return shared(this.#loaded, digest, start, manifest.owner, loadedSize(description));
   }
 
-  /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. */
+  /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. No load waits for a preload. */
   #loadInTurn(description: Description, giveWay: Load['giveWay']): Promise<CircuitArtifacts> {
     const { digest, manifest } = description;
     const load = { digest, stop: new AbortController(), fetched: new Set<string>(), giveWay };
     this.#loads.add(load);
-    const queue = manifest.owner ?? `built-in ${digest}`;
+    const queue = giveWay || manifest.owner === undefined ? `version ${digest}` : manifest.owner;
     const earlier = this.#ownerLoads.get(queue) ?? Promise.resolve();
     const loading = earlier.then(() => this.#load(description, load));
     const end = (): void => {

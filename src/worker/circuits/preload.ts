@@ -32,7 +32,7 @@ const WITNESS_TIMEOUT_MS = 10_000;
 const PAUSE_FACTOR = 4;
 /** Interval at which a pause checks whether the tasks have ended. */
 const PAUSE_POLL_MS = 10;
-/** After a background load, its owner's next one waits this many times its duration. */
+/** After a background load, its owner's next one waits this many times its duration without the pauses. */
 const REST_FACTOR = 2;
 /** Delay before a background load starts again: after a task has stopped it, and after its first failure. The latter doubles. */
 const RETRY_MS = { stopped: 1_000, failed: 10_000 };
@@ -94,7 +94,7 @@ function warnOfFailure(logger: Logger, fields: object, { code, message }: Zkraft
 export interface PreloaderOptions {
   readonly circuits: Pick<Circuits, 'preload' | 'usedCircuits'>;
   readonly prover: Pick<Prover, 'loadedCircuits' | 'warm'>;
-  readonly tasks: Pick<TaskRunner, 'awaitedCircuits' | 'running'>;
+  readonly tasks: Pick<TaskRunner, 'awaitedCircuits' | 'busyMs' | 'running'>;
   /** Called when `results` has changed. */
   readonly onResult: () => void;
   readonly clock: Clock;
@@ -179,11 +179,11 @@ export class Preloader {
   }
 
   async #run(request: Request): Promise<void> {
-    const { clock, logger, onResult } = this.#options;
+    const { clock, tasks, logger, onResult } = this.#options;
     const digest = toHex(request.circuit.manifestDigest);
     const fields = { circuit: request.circuit.circuitId, version: digest };
     const stop = new AbortScope(undefined);
-    const startMs = clock.nowMs();
+    const [startMs, busyBeforeMs] = [clock.nowMs(), tasks.busyMs];
     this.#running = { digest, stop };
     const error = await this.#load(digest, request.preload, stop).then(
       () => undefined,
@@ -192,13 +192,14 @@ export class Preloader {
     stop.abort();
     this.#running = undefined;
     const endMs = clock.nowMs();
-    this.#restEndsMs.set(request.preload.owner, endMs + REST_FACTOR * (endMs - startMs));
+    const pausedMs = ((tasks.busyMs - busyBeforeMs) * PAUSE_FACTOR) / (PAUSE_FACTOR + 1);
+    this.#restEndsMs.set(request.preload.owner, endMs + REST_FACTOR * (endMs - startMs - pausedMs));
     if (error === undefined) {
       request.isDone = true;
       logger.info(fields, 'preloaded a proving key');
     } else if (error.code === 'cancelled') {
       request.retryAtMs = endMs + RETRY_MS.stopped;
-    } else if (error.code === 'overloaded' || isCacheSpaceCode(error.code)) {
+    } else if (['overloaded', 'circuit_too_large'].includes(error.code) || isCacheSpaceCode(error.code)) {
       request.isDone = true;
       logger.info(fields, `no room to preload a proving key, so its first task will load it: ${error.message}`);
     } else {
@@ -214,18 +215,26 @@ export class Preloader {
   async #load(digest: string, preload: Preload, stop: AbortScope): Promise<void> {
     const { circuits, prover } = this.#options;
     const { signal } = stop;
-    const requested = [...this.#requests].flatMap(([other, { preload }]) => [other, toHex(preload.defaultDigest)]);
-    const background = {
-      kept: new Set([...circuits.usedCircuits(), ...requested]),
-      giveWay: (workedMs: number) => this.#giveWay(digest, workedMs, signal),
-      onShortage: () => stop.abort(new ZkraftError('overloaded', 'a task needs the memory')),
-    };
-    const circuit = await circuits.preload(digest, background, stop);
+    const giveWay = (workedMs: number) => this.#giveWay(digest, workedMs, signal);
+    const circuit = await circuits.preload(digest, { kept: this.#keptFor(preload.owner), giveWay }, stop);
     if (circuit === undefined)
       throw new ZkraftError('overloaded', 'the circuits in use leave too little of worker.cache_bytes_max');
     if (prover.loadedCircuits?.includes(digest) !== false) return;
+    const onShortage = (): void => stop.abort(new ZkraftError('overloaded', 'a task needs the memory'));
+    const background = { kept: this.#keptFor(preload.owner), giveWay, onShortage };
     const witnessLimits = readWitnessLimits(preload.witnessLimits);
     await untilAborted(prover.warm(circuit, { signal, witnessLimits, precompute: false, background }), signal);
+  }
+
+  /**
+   * Returns the circuits that an owner's preload must not evict: those in use, and its requested versions with their
+   * defaults. If other owners' requests counted too, one owner could fill the worker with versions that nobody uses.
+   */
+  #keptFor(owner: string): Set<string> {
+    const kept = new Set(this.#options.circuits.usedCircuits());
+    for (const [digest, { preload }] of this.#requests)
+      if (preload.owner === owner) kept.add(digest).add(toHex(preload.defaultDigest));
+    return kept;
   }
 
   /** Pauses while tasks run, unless one of them waits for the version `digest`. */

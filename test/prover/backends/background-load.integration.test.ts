@@ -6,6 +6,7 @@ import { openZkey } from '../../../src/prover/formats/index.ts';
 import { createProver, selectKernels } from '../../../src/prover/internal.ts';
 import type { BackgroundLoad, Prover } from '../../../src/prover/types.ts';
 import { estimateWitnessBytes } from '../../../src/prover/witness/limits.ts';
+import { proverWithFakeGpu } from '../../support/fake-accelerator.ts';
 import { type MerkleCircuit, makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { gate } from '../../support/worker-fixtures.ts';
 
@@ -78,4 +79,12 @@ it('a background load is abandoned if a proof needs its memory', async () => {
   await paused.wait();
   await Promise.all([prove(prover, 'old'), assert.rejects(loading, { code: 'prover_aborted' })]);
   assert.deepEqual(prover.loadedCircuits, ['old']);
+});
+
+it('a background load leaves the GPU alone', async (t) => {
+  const { prover, gpu } = await proverWithFakeGpu();
+  t.after(() => prover.close());
+  await preload(prover, 'new', []);
+  await prover.warm(versionOf('old'));
+  assert.deepEqual([prover.loadedCircuits, [...gpu.keys.keys()]], [['new', 'old'], ['old']]);
 });

@@ -5,6 +5,11 @@ import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
 
 type PreloadProgress = Parameters<NonNullable<ActivateOptions['onProgress']>>[0];
 
+/** A leader counts the workers within about three seconds. */
+const LEADER_MS = 10_000;
+const NO_LEADER =
+  'no leader has counted the workers yet; zkraft status shows whether there is none, or whether it runs an earlier release';
+
 /** Activates a version once the workers have loaded it, and says how many have. */
 export async function activateWhenLoaded(
   id: string,
@@ -15,6 +20,7 @@ export async function activateWhenLoaded(
   terminal.note(`Waiting for the workers of ${id} to load the version. It is not the default until they have.`);
   const progress = terminal.progress('Loading');
   let last: PreloadProgress | undefined;
+  const timer = setTimeout(() => last ?? terminal.warn(NO_LEADER), LEADER_MS);
   const onProgress = (workers: PreloadProgress): void => {
     const { workers_loaded: loaded, workers_without_room: withoutRoom, workers_failed: failed } = workers;
     if (failed > (last?.workers_failed ?? 0))
@@ -25,12 +31,13 @@ export async function activateWhenLoaded(
     const total = loaded + withoutRoom + workers.workers_pending;
     if (total > 0) progress.count(loaded + withoutRoom, total, 'workers');
   };
-  const circuit = await client
-    .activateCircuitVersion(id, digest, { wait: true, timeoutMs, onProgress })
-    .finally(progress.stop);
+  const circuit = await client.activateCircuitVersion(id, digest, { wait: true, timeoutMs, onProgress }).finally(() => {
+    clearTimeout(timer);
+    progress.stop();
+  });
   if (last?.workers_without_room) {
     terminal.warn(
-      `${plural(last.workers_without_room, 'worker')} had no room for the version beside the circuits in use, and will load it for its first task`,
+      `${plural(last.workers_without_room, 'worker')} could not load the version in advance for lack of room, so a first task there will be slow`,
     );
   } else if (last?.workers_loaded === 0) {
     terminal.note(`No worker that can preload has a version of ${id}, so its first task will load it.`);

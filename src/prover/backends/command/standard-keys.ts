@@ -122,7 +122,10 @@ export class StandardKeys {
     }
     this.#files.delete(digest);
     this.#files.set(digest, { name, bytes });
-    for (const oldest of this.circuits.slice(0, -this.#settings.circuitsMax)) this.#files.delete(oldest);
+    for (const oldest of this.circuits) {
+      const isKept = oldest === digest || options.background?.kept.has(oldest);
+      if (this.#files.size > this.#settings.circuitsMax && !isKept) this.#files.delete(oldest);
+    }
     return { path, release };
   }
 
@@ -152,7 +155,7 @@ export class StandardKeys {
 /** Yields the key's file without its folded points. Each chunk overwrites the previous one. The pass is half of a load. */
 async function* standardChunks(
   { file }: ZkeyFile,
-  { signal, onProgress }: WarmOptions,
+  { signal, onProgress, background }: WarmOptions,
   fractionBefore: number,
 ): AsyncGenerator<Uint8Array> {
   const sections = [...locateSections(file, ZKEY_FORMAT)].filter(([id]) => id !== ZKEY_SECTION_IDS.folded);
@@ -161,7 +164,9 @@ async function* standardChunks(
   for (const [id, range] of sections) {
     yield sectionHeader(id, range.length);
     for (const chunk of readChunks(file, range, CHUNK_BYTES)) {
+      const startMs = performance.now();
       yield chunk;
+      await background?.giveWay(performance.now() - startMs);
       doneBytes += chunk.length;
       onProgress?.('load', fractionBefore + doneBytes / file.length / 2);
       await setImmediate();
