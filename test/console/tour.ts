@@ -351,6 +351,8 @@ const listManyEnds: Step = async (tab, { client }) => {
     liveness: i % 2 ? 'dead' : 'stopped',
     ended_at: new Date(i * 60_000).toISOString(),
     tasks_retried: i % 2 ? 16 : 0,
+    last_end: null,
+    recent_deaths: i % 2,
   }));
   const workers = [...status.workers, ...records.slice(-20)];
   const json = { ...status, workers, worker_count: status.worker_count + 1_000, ended_count: 1_000 };
@@ -1085,15 +1087,16 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
   'a proof can be downloaded, and the browser accepts it but rejects altered points and signals': verifyProof,
   'snarkjs accepts the downloaded proof': verifyWithSnarkjs,
   'the task list counts by status, shows a batch as one row, and finds an ID prefix and metadata': filterTasks,
+  // This step breaks the formatting of times, so it must precede the first death, whose time the banner shows.
+  'an exception in a view is reported, and the other views still work': surviveException,
   'the overview shows the new leader after the old one is killed, without a reload': killLeader,
   'the axes of a chart have round ticks in one unit': labelAxes,
-  'a killed and a stopped worker keep their end and their details until they return': endWorkers,
+  'a killed and a stopped worker keep their end, also after they return': endWorkers,
   'of 1,000 ended workers, the latest are listed first and the others by page, and a note is no warning': listManyEnds,
   'the first-run commands work as printed, and a circuit has a form of its signals with errors at the field':
     useCircuit,
   'selected tasks and the items of a batch are cancelled and resubmitted, each with an outcome': changeInBulk,
   'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,
-  'an exception in a view is reported, and the other views still work': surviveException,
   'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
   'members are proved by value for an earlier root, without entering a URL': proveByValue,
   'a member is found, removed and proved by its row, which enters no URL or storage': useRows,
