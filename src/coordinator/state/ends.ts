@@ -18,7 +18,7 @@ export const RECENT_DEATH_MS = 3_600_000;
  * Describes the end of a session. Call this before ending the worker's leases, and `countRetries` afterwards.
  *
  * A worker has stopped if it announced its shutdown and has no running proof, or if the leader was told so afterwards
- * (`hasLeft`), by an ephemeral worker or by the worker's next process. Any other worker is dead. Tasks that are only
+ * (`hasLeft`), by an ephemeral worker or by the worker's next run. Any other worker is dead. Tasks that are only
  * assigned do not count as running, because the worker may have exited before it received them.
  */
 export function describeEnd(state: CoordinatorState, worker: Worker, hasLeft = false): WorkerEnd {
@@ -66,7 +66,7 @@ export function recordDeath({ version, deaths }: CoordinatorState, { id, state, 
 
 /**
  * Moves the last end of a worker that has just registered into its registration. `before` is the registration that it
- * replaced, and `restart` is the end of that registration's process, if the worker is a new process.
+ * replaced, and `restart` is the end of that registration's process, if the worker has restarted.
  */
 export function recordReturn(state: CoordinatorState, worker: Worker, before?: Worker, restart?: WorkerEnd): void {
   const end = restart ?? state.ends.get(worker.id) ?? before?.lastEnd;
