@@ -118,6 +118,11 @@ export class Gpu {
     return this.#runs === 0 ? 0 : performance.now() - this.#busySinceMs;
   }
 
+  /** Whether further dispatches wait behind the running ones. */
+  get hasQueuedRun(): boolean {
+    return this.#runs > 1;
+  }
+
   /**
    * Runs work that succeeds or fails as a whole, such as a call or the loading of a key. Rejects if the work throws or
    * causes a WebGPU error, and then destroys the buffers that it created. No error is left for the next operation.
