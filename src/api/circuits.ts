@@ -108,7 +108,7 @@ const versionFields = {
   ptau_file: ptauFile,
   verification_key_id: Type.String({ description: 'SHA-256 of the verification key' }),
   created_at: time('time at which the version was added'),
-  workers_loaded: Type.Integer({ description: 'number of workers that have its key loaded' }),
+  workers_loaded: nullable(Type.Integer(), 'number of workers that have its key loaded; null without a leader'),
   preload: Type.Optional(
     nullable(preload, 'present while workers are asked to load the version; null until the leader has counted them'),
   ),

@@ -188,8 +188,8 @@ export interface Circuit {
   verification_key_id: string;
   /** Time at which the version was added (UTC). */
   created_at: string;
-  /** Number of workers that have its key loaded. */
-  workers_loaded: number;
+  /** Number of workers that have its key loaded; null without a leader. */
+  workers_loaded: null | number;
   /** Present while workers are asked to load the version; null until the leader has counted them. */
   preload?: null | CircuitPreload;
   suspended_reason?: string;
@@ -319,8 +319,8 @@ export interface CircuitVersion {
   verification_key_id: string;
   /** Time at which the version was added (UTC). */
   created_at: string;
-  /** Number of workers that have its key loaded. */
-  workers_loaded: number;
+  /** Number of workers that have its key loaded; null without a leader. */
+  workers_loaded: null | number;
   /** Present while workers are asked to load the version; null until the leader has counted them. */
   preload?: null | CircuitPreload;
 }

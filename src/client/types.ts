@@ -340,7 +340,7 @@ export interface ActivateOptions extends CallOptions {
   /** Limit on that wait, after which the call rejects with `request_timeout`, without activating. Default: 30 minutes. */
   readonly timeoutMs?: number | undefined;
   /** Receives the workers' progress after each poll of the wait. */
-  readonly onProgress?: (progress: CircuitPreload & Pick<Circuit, 'workers_loaded'>) => void;
+  readonly onProgress?: (progress: CircuitPreload & { readonly workers_loaded: number }) => void;
 }
 
 /**

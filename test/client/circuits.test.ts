@@ -207,7 +207,7 @@ test('an activation with wait fails if another version has been requested in its
 });
 
 for (const [preload, message] of [
-  [null, /no leader has counted/],
+  [null, /no leader had counted/],
   [{ workers_pending: 2, workers_failed: 1 }, /2 workers had not loaded it, of which 1 had failed/],
 ] as const) {
   test(`an activation that times out changes nothing, and says why: ${message.source}`, async (t) => {

@@ -708,7 +708,7 @@ describe('circuits and versions', () => {
       assert.deepEqual([versions[0].workers_loaded, versions[0].preload], [loaded, preload]);
       return [loaded, preload];
     };
-    assert.deepEqual(await describe(), [0, null]);
+    assert.deepEqual(await describe(), [null, null]);
     const { id } = (await store.scheduling.preloadRequests()).find((each) => each.digest === digest) ?? assert.fail();
     const versionWorkers = { [digest]: { loaded: 4, preload: { id, pending: 3, failed: 2, withoutRoom: 1 } } };
     await store.monitoring.report({

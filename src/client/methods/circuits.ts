@@ -71,8 +71,8 @@ function requireNoRival({ circuit_id: circuitId, versions }: Circuit): void {
 }
 
 function preloadTimeout(circuitId: string, preload: Circuit['preload'], cause: unknown): ZkraftError {
-  let problem = 'no leader has counted its workers';
-  let remedy = 'check the network with zkraft status, and try again';
+  let problem = 'no leader had counted its workers yet';
+  let remedy = 'allow more than a few seconds, and check the leader with zkraft status';
   if (preload) {
     problem = `${plural(preload.workers_pending, 'worker')} had not loaded it`;
     remedy = 'try again, which continues their loading';
@@ -151,7 +151,7 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       const digest = circuit.circuit_version;
       for (;;) {
         const preload: Circuit['preload'] = circuit.preload;
-        if (preload) options.onProgress?.({ ...preload, workers_loaded: circuit.workers_loaded });
+        if (preload) options.onProgress?.({ ...preload, workers_loaded: circuit.workers_loaded ?? 0 });
         if (preload?.workers_pending === 0) return digest;
         if (preload === undefined) requireNoRival(circuit);
         await pause(PROGRESS_MS, deadline.signal);

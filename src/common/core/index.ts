@@ -26,4 +26,5 @@ export * from './shell-word.ts';
 export type * from './snarkjs-json.ts';
 export * from './trace-context.ts';
 export * from './units.ts';
+export * from './version-workers.ts';
 export * from './witness-limit.ts';

@@ -1,7 +1,7 @@
 /** The page of one circuit version: its size, setup, cost and files, and the submission of an input. */
 import { Link } from 'wouter';
 import type { Circuit, CircuitFileName } from '../../client/index.ts';
-import { UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK } from '../../common/core/index.ts';
+import { UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK, workersLabel } from '../../common/core/index.ts';
 import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } from '../components.tsx';
 import { saveFile } from '../files.ts';
@@ -194,12 +194,7 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
           ),
         },
         { title: 'Status', cell: ({ status }) => <Status status={status} /> },
-        {
-          title: 'Workers',
-          className: 'number',
-          cell: ({ workers_loaded: loaded, preload }) =>
-            `${formatCount(loaded)} loaded${preload?.workers_pending ? `, ${formatCount(preload.workers_pending)} pending` : ''}`,
-        },
+        { title: 'Workers', className: 'number', cell: workersLabel },
         { title: 'Added', className: 'number minor', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
         {
           title: 'Tasks',

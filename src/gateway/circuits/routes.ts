@@ -363,7 +363,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     circuit_id: circuitId,
     circuit_type: manifest.circuitType,
     built_in: owner === undefined,
-    ...describeVersion({ workersLoaded: 0, ...summary, ...manifest, ...circuit, verificationKeyId: vkey.digest }),
+    ...describeVersion({ workersLoaded: null, ...summary, ...manifest, ...circuit, verificationKeyId: vkey.digest }),
     ...(suspendedReason !== undefined && { suspended_reason: suspendedReason }),
     ...(manifest.depth !== undefined && { depth: manifest.depth }),
     proof_system: manifest.proofSystem,

@@ -44,18 +44,20 @@ const REQUEST_ID = sql`round(date_part('epoch', preload_at) * 1000)`;
 
 /** Columns for a query on `circuit_versions`. `preload_id` is null unless the version is requested. */
 export const WORKER_COLUMNS = sql`CASE WHEN ${IS_REQUESTED} THEN ${REQUEST_ID} END AS preload_id,
-  ${leaderReport('versionWorkers')} -> encode(digest, 'hex') AS workers`;
+  ${leaderReport('versionWorkers')} -> encode(digest, 'hex') AS workers,
+  ${leaderReport('versionWorkers')} IS NOT NULL AS is_counted`;
 
-export type WorkerColumns = { preload_id: number | null; workers: VersionWorkers | null };
+export type WorkerColumns = { preload_id: number | null; workers: VersionWorkers | null; is_counted: boolean };
 
 export interface WorkerSummary {
-  readonly workersLoaded: number;
+  /** Null without a leader. */
+  readonly workersLoaded: number | null;
   /** Absent unless the version is requested, and null until the leader has counted the workers for that request. */
   readonly preload?: PreloadCounts | null;
 }
 
-export const workerSummaryOf = ({ preload_id: id, workers }: WorkerColumns): WorkerSummary => ({
-  workersLoaded: workers?.loaded ?? 0,
+export const workerSummaryOf = ({ preload_id: id, workers, is_counted: isCounted }: WorkerColumns): WorkerSummary => ({
+  workersLoaded: isCounted ? (workers?.loaded ?? 0) : null,
   ...(id !== null && { preload: workers?.preload?.id === id ? workers.preload : null }),
 });
 

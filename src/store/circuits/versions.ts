@@ -104,8 +104,8 @@ export type DigestColumn = { digest: Buffer };
 const IS_ADDED_AGAIN = sql`EXISTS (
   SELECT FROM circuit_registrations WHERE owner = v.owner AND finished_at > v.retired_at AND version_digest = v.digest)`;
 
-const ADD_AGAIN =
-  'add its files again with zkraft circuits add ID --stage and --zkey or --from, and then repeat the activation';
+const addAgain = ({ circuitId }: CircuitName): string =>
+  `add its files again with zkraft circuits add ${circuitId} --stage and --zkey or --from, and then repeat the activation`;
 
 const releaseOneVersion = (graceMs: number): Sql => sql`
 WITH released AS (
@@ -284,7 +284,7 @@ export class CircuitStore implements CircuitRegistry {
           UPDATE circuit_versions v SET retired_at = NULL
           WHERE digest = ${fromHex(version.digest)} AND has_files AND ${IS_ADDED_AGAIN}`);
       }
-      await requireReady(run, version.digest, ADD_AGAIN);
+      await requireReady(run, version.digest, addAgain(version));
       const changed = await setDefault(run, version, version.digest);
       if (changed.length > 0) await requestPreload(run, version.digest);
       return changed;
@@ -297,7 +297,7 @@ export class CircuitStore implements CircuitRegistry {
     return this.#change(version, 'preload', by, async (run) => {
       const [addedAgain] = await run(sql`
         SELECT FROM circuit_versions v WHERE digest = ${digest} AND has_files AND suspended_reason IS NULL AND ${IS_ADDED_AGAIN}`);
-      if (!addedAgain) await requireReady(run, version.digest, ADD_AGAIN);
+      if (!addedAgain) await requireReady(run, version.digest, addAgain(version));
       await requestPreload(run, version.digest);
       return [{ digest: Buffer.from(digest) }];
     });

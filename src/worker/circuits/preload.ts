@@ -223,7 +223,7 @@ export class Preloader {
     const onShortage = (): void => stop.abort(new ZkraftError('overloaded', 'a task needs the memory'));
     const background = { kept: this.#keptFor(preload.owner), giveWay, onShortage };
     const witnessLimits = readWitnessLimits(preload.witnessLimits);
-    await untilAborted(prover.warm(circuit, { signal, witnessLimits, precompute: false, background }), signal);
+    await untilAborted(prover.warm(circuit, { signal, witnessLimits, background }), signal);
   }
 
   /**

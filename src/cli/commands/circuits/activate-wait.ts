@@ -17,12 +17,13 @@ export async function activateWhenLoaded(
   timeoutMs: number | undefined,
   { client, terminal }: GatewayContext,
 ): Promise<Circuit> {
-  terminal.note(`Waiting for the workers of ${id} to load the version. It is not the default until they have.`);
   const progress = terminal.progress('Loading');
   let last: PreloadProgress | undefined;
   const timer = setTimeout(() => last ?? terminal.warn(NO_LEADER), LEADER_MS);
   const onProgress = (workers: PreloadProgress): void => {
     const { workers_loaded: loaded, workers_without_room: withoutRoom, workers_failed: failed } = workers;
+    if (last === undefined && workers.workers_pending > 0)
+      terminal.note(`Waiting for ${plural(workers.workers_pending, 'worker')} to load the version.`);
     if (failed > (last?.workers_failed ?? 0))
       terminal.warn(
         `${plural(failed, 'worker')} could not load the version, and will try again; see the workers' logs`,
@@ -39,8 +40,9 @@ export async function activateWhenLoaded(
     terminal.warn(
       `${plural(last.workers_without_room, 'worker')} could not load the version in advance for lack of room, so a first task there will be slow`,
     );
-  } else if (last?.workers_loaded === 0) {
-    terminal.note(`No worker that can preload has a version of ${id}, so its first task will load it.`);
   }
+  terminal.note(
+    `The version is loaded on ${plural(last?.workers_loaded ?? 0, 'worker')}. A worker that has never proved ${id}, or is out of service, loads it later.`,
+  );
   return circuit;
 }

@@ -22,6 +22,7 @@ import {
   setupLabel,
   sha256Hex,
   systemCodeOf,
+  workersLabel,
   ZkraftError,
 } from '../../../common/index.ts';
 import { parentCommand } from '../../framework/command.ts';
@@ -763,7 +764,7 @@ const versionLines = ({ versions }: Circuit): string[] =>
     versions.map((v) => [
       v.circuit_version,
       `${v.status}${v.is_default ? ', default' : ''}`,
-      `${v.workers_loaded} loaded${v.preload?.workers_pending ? `, ${v.preload.workers_pending} pending` : ''}`,
+      workersLabel(v),
       setupLabel(v),
       v.created_at,
     ]),
