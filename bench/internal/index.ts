@@ -23,12 +23,6 @@ async function merkleDir(depth: number, { dataDir, signal, onProgress }: BenchCo
 
 export const INTERNAL_BENCHMARKS: readonly Benchmark[] = [
   benchmark({
-    name: 'field',
-    summary: 'Compare field and curve arithmetic with wasmcurves',
-    options: INTERNAL_OPTIONS.field,
-    load: async () => field,
-  }),
-  benchmark({
     name: 'gpu',
     summary: 'Compare the WebGPU backend with the WebAssembly backend',
     options: INTERNAL_OPTIONS.gpu,
@@ -80,20 +74,6 @@ async function verify(options: InternalOptions<'verify'>, context: BenchContext)
 }
 
 /**
- * Multiplication in Fq and addition in G1 on one thread. The inner loops run inside WebAssembly, so that calls from
- * JavaScript do not distort the result. zkraft uses batched affine addition, as in its MSM, and its time includes the
- * field inversion. wasmcurves uses mixed Jacobian-affine addition.
- */
-function field(options: InternalOptions<'field'>, context: BenchContext): Promise<Findings> {
-  const common = { sides: ['field', 'wasmcurves field'], warmUp: 2 } as const;
-  const cases: Case[] = [
-    { ...common, title: 'one multiplication in Fq', params: { operation: 'fq-mul' } },
-    { ...common, title: 'one addition in G1', params: { operation: 'g1-add' } },
-  ];
-  return measure(cases, options, context);
-}
-
-/**
  * The GPU against the `wasm` backend, which uses `--threads` threads for trees, and one thread otherwise.
  * The hashes, roots and MSM results of the two backends are compared. Rejects with `backend_unavailable` without a GPU.
  */
@@ -109,7 +89,7 @@ async function gpu(options: InternalOptions<'gpu'>, context: BenchContext): Prom
     warmUp: 1,
   });
   const cases = [
-    caseOf('one multiplication in Fq', { operation: 'fq-mul' }, 'gpu field', 'field'),
+    caseOf('one multiplication in Fq', {}, 'gpu field', 'field'),
     caseOf('one Poseidon hash', {}, 'gpu hash', 'hash'),
     ...trees.map((log) => caseOf(`a tree of 2^${log} leaves`, { leaves: 2 ** log, threads }, 'gpu tree', 'tree')),
     caseOf('one NTT', { depth }, 'gpu ntt', 'ntt'),

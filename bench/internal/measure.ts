@@ -17,12 +17,17 @@ export interface Case {
 
 const SCRIPT = new URL('./contender-process.js', import.meta.url);
 
-/** Measures every case. `circuitDir` has the files of the circuit that the contenders read, if they need one. */
+/** Measures every case. `circuitDir` has the files of the circuit that the contenders read. */
 export async function measure(
   cases: readonly Case[],
-  { runs, launches, threads = 1, node = process.execPath }: InternalOptions<'field'> & { readonly threads?: number },
+  {
+    runs,
+    launches,
+    threads,
+    node = process.execPath,
+  }: Pick<InternalOptions<'verify'>, 'runs' | 'launches' | 'threads' | 'node'>,
   context: BenchContext,
-  circuitDir = '',
+  circuitDir: string,
 ): Promise<Findings> {
   const results: Result[] = [];
   let version: string | undefined;

@@ -25,7 +25,6 @@ const sampling = {
 };
 
 export const INTERNAL_OPTIONS = {
-  field: sampling,
   gpu: {
     ...sampling,
     threads,

@@ -18,9 +18,9 @@ function checkComparisons({ results, answers }: Report, titles: readonly string[
     results.map(({ title }) => title),
     titles,
   );
-  assert.match(answers[0]?.figure ?? '', /\) times as (fast|slow) as (snarkjs|circomlibjs|wasmcurves)/);
+  assert.match(answers[0]?.figure ?? '', /\) times as (fast|slow) as (snarkjs|circomlibjs)/);
   for (const { rows } of results) {
-    assert.match(rows.map(({ name }) => name).join(), /^zkraft \d.*,(snarkjs|circomlibjs|wasmcurves) \d/);
+    assert.match(rows.map(({ name }) => name).join(), /^zkraft \d.*,(snarkjs|circomlibjs) \d/);
     assertAbove(rows, 'peak_rss_mb', 10);
     assertRatio(rows[0], rows[1]);
   }
@@ -84,21 +84,13 @@ describe('zkraft bench', () => {
 });
 
 describe('npm run bench:internal', () => {
-  it('field compares each operation with wasmcurves, in the --node executable', async () => {
-    const report = await internalReport('field', ...twice, '--node', process.execPath);
-    const titles = ['one multiplication in Fq', 'one addition in G1'];
-    checkComparisons(report, titles);
-    assert.equal(report.node, process.versions.node);
-  });
-
-  it('field reports file_not_found if the --node executable does not exist', async () => {
-    const stdout = /"file_not_found".*no-such-program/s;
-    await assert.rejects(internalReport('field', '--node', join(directory, 'no-such-program')), { code: 2, stdout });
-  });
-
-  it('verify generates missing keys, and compares both kinds of verification with snarkjs', async () => {
-    const report = await internalReport('verify', '--depth', '2', ...twice, '--data-dir', join(directory, 'data'));
+  it('verify generates missing keys, and compares both kinds of verification with snarkjs in the --node executable', async () => {
+    const args = ['verify', '--depth', '2', ...twice, '--data-dir', join(directory, 'data'), '--node'];
+    const report = await internalReport(...args, process.execPath);
     checkComparisons(report, ['one verification', 'one verification in a batch']);
+    assert.equal(report.node, process.versions.node);
+    const stdout = /"file_not_found".*no-such-program/s;
+    await assert.rejects(internalReport(...args, join(directory, 'no-such-program')), { code: 2, stdout });
   });
 
   it('ceremony compares each command with snarkjs, and can leave snarkjs out', async () => {

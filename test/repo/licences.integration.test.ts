@@ -23,7 +23,6 @@ const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
   // The benchmarks compare zkraft's performance with that of the following packages.
   [/^bench\/prover\/circomlibjs\.ts$/, ['circomlibjs']],
   [/^bench\/trees\/library-process\.ts$/, ['@iden3/js-merkletree']],
-  [/^bench\/internal\/kernels\/field\/wasmcurves\.ts$/, ['ffjavascript', 'wasmcurves', 'wasmbuilder']],
 ];
 
 const gplImports = sourceFiles().flatMap((file) =>
