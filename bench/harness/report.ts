@@ -1,6 +1,9 @@
 /** The report of every benchmark, which is also the JSON output, and the formatting that its two renderers share. */
 import { formatBytes, plural } from '../../src/common/core/index.ts';
 
+/** Version of the JSON format, whose schema is in bench/compare/report-schema.ts. Within a version, fields are only added. */
+export const REPORT_VERSION = 1;
+
 export type Params = Readonly<Record<string, string | number>>;
 
 /**
@@ -25,12 +28,21 @@ export function estimateIn(figures: Figures, key: string): Estimate | undefined 
   return value === undefined ? undefined : { value, low: figures[`${key}_low`], high: figures[`${key}_high`] };
 }
 
+/** The time of one operation, such as a proof, in one round. */
+export interface Round {
+  readonly wall_ms: number;
+  /** The sum over all threads. Undefined if it could not be measured. */
+  readonly cpu_ms?: number | undefined;
+}
+
 export interface Row {
   readonly name: string;
   /** True if the row is what zkraft is compared with. */
   readonly baseline?: boolean;
   /** The first figure is the main one, which the HTML report draws as a bar. */
   readonly figures: Figures;
+  /** The samples behind the figures, in the order in which they were taken. */
+  readonly rounds?: readonly Round[];
 }
 
 /** One table of a report. */
@@ -49,12 +61,36 @@ export interface Answer {
   readonly simulated?: boolean;
 }
 
+/** Identifies a circuit by the SHA-256 of its unpacked files, in hexadecimal. */
+export interface CircuitIdentity {
+  readonly name: string;
+  /** True for the earlier version in a comparison. */
+  readonly baseline?: boolean;
+  readonly constraints: number;
+  readonly zkey_bytes: number;
+  readonly zkey_sha256: string;
+  /** Undefined if the circuit takes only witnesses. */
+  readonly wasm_sha256?: string | undefined;
+  /** The digest of the file with the input. Undefined if the benchmark generated its inputs. */
+  readonly input_sha256?: string | undefined;
+}
+
+/** The outcome of `--fail-if-slower`. */
+export interface Gate {
+  readonly threshold_percent: number;
+  readonly by: 'cpu' | 'wall';
+  readonly verdict: 'passed' | 'failed' | 'undecided';
+}
+
 /** What a benchmark returns. */
 export interface Findings {
   /** Node version of the measured processes, if it can differ from that of the CLI. */
   readonly node?: string;
   /** True if the measured work ran elsewhere, so that the report's machine is only the client. */
   readonly isRemote?: boolean;
+  /** The circuits that were proved. */
+  readonly circuits?: readonly CircuitIdentity[];
+  readonly gate?: Gate | undefined;
   /** The answers to the benchmark's question, the most important first. */
   readonly answers: readonly Answer[];
   /** The first result is the summary, which the default output prints and the HTML report draws as its chart. */
@@ -76,7 +112,11 @@ export interface Findings {
 }
 
 export interface Report extends Omit<Findings, 'otherLoadPercent'> {
+  /** Undefined in the reports of 1.0.0-rc.4 and earlier. */
+  readonly report_version?: number;
   readonly bench: string;
+  /** The text of `--label`, which can be empty. */
+  readonly label?: string;
   /** Version of zkraft. Some saved reports have none. */
   readonly version?: string;
   /** Start of the run, in ISO 8601 and UTC. Some saved reports have none. */
