@@ -3,11 +3,13 @@
  * benchmark runs. See README.md.
  */
 import { type Benchmark, benchmark } from './harness/benchmark.ts';
+import { parseFlags } from './harness/flags.ts';
 import { OPTIONS, WORKER_SETTINGS } from './options.ts';
 
 export type { Benchmark } from './harness/benchmark.ts';
 export type { Report } from './harness/report.ts';
 export { reportHtml } from './harness/report-html.ts';
+export { reportMarkdown } from './harness/report-markdown.ts';
 export { reportLines } from './harness/report-text.ts';
 
 export const timingPage = () => import('./browser/site.ts');
@@ -17,6 +19,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
     name: 'circuits',
     summary: 'How fast is zkraft on a circuit, beside snarkjs and rapidsnark?',
     options: OPTIONS.circuits,
+    rareFlags: ['baseline-input', 'time-limit', 'cache-dir', 'contenders', 'node'],
     load: async () => (await import('./circuits/index.ts')).circuits,
   }),
   benchmark({
@@ -38,4 +41,17 @@ export const BENCHMARKS: readonly Benchmark[] = [
     options: OPTIONS.trees,
     load: async () => (await import('./trees/index.ts')).trees,
   }),
+  {
+    name: 'compare',
+    summary: 'Is a saved report slower than an earlier one, and what differs between them?',
+    positionals: { old: 'The earlier JSON report, from --out', new: 'The later JSON report' },
+    options: OPTIONS.compare,
+    async run(flags, { label }, onReport) {
+      const options = parseFlags(OPTIONS.compare, flags);
+      const { compareFiles } = await import('./compare/index.ts');
+      const report = { ...compareFiles([`${flags.old}`, `${flags.new}`], options), label };
+      await onReport(report);
+      return report;
+    },
+  },
 ];

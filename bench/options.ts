@@ -1,6 +1,12 @@
 /** The flags of each benchmark. */
 import { availableParallelism } from 'node:os';
-import { MERKLE_DEPTH_MAX, readCgroupLimits, SPARSE_DEPTH_MAX, THREADS_MAX } from '../src/common/index.ts';
+import {
+  MERKLE_DEPTH_MAX,
+  parseDurationMs,
+  readCgroupLimits,
+  SPARSE_DEPTH_MAX,
+  THREADS_MAX,
+} from '../src/common/index.ts';
 import {
   ascending,
   count,
@@ -90,6 +96,17 @@ const circuitSelection = (fallback: string) => ({
   ...ownCircuit('JSON input for your own circuit'),
 });
 
+const gate = {
+  'fail-if-slower': optional(
+    'Exit with 0 if the slowdown is surely below this percentage, with 3 if surely above, and otherwise with 4',
+    (value, flag) => {
+      if (/^\d{1,4}(\.\d+)?%?$/.test(value)) return Number.parseFloat(value);
+      throw usage(flag, `must be a percentage, such as 10; received ${value}`);
+    },
+  ),
+  by: option('The time by which to compare versions: cpu or wall', 'cpu', oneOf(['cpu', 'wall'])),
+};
+
 export const OPTIONS = {
   worker: {
     ...circuitSelection('merkle-20'),
@@ -106,15 +123,26 @@ export const OPTIONS = {
   },
   circuits: {
     ...circuitSelection('merkle-20, or semaphore-20 in browsers'),
+    'baseline-zkey': optional('Proving key of an earlier version, to measure in the same rounds', existingFile),
+    'baseline-wasm': optional('Witness calculator of that version', existingFile),
+    'baseline-input': optional('JSON input for that version [default: the input of the circuit]', existingFile),
+    ...gate,
+    'time-limit': {
+      ...option('Time for which a gate takes rounds until it can decide', '90s', parseDurationMs),
+      conflicts: ['runs'],
+    },
     browser: {
       ...optional('Prove in these browsers instead of Node.js: chromium, firefox, webkit', names(BROWSER_NAMES)),
-      conflicts: ['rapidsnark', 'node', 'kernel'],
+      conflicts: ['rapidsnark', 'node', 'kernel', 'baseline-zkey', 'baseline-wasm', 'fail-if-slower'],
     },
     measures: optional(
       'What to time: task (a witness and its proof, with the key loaded), first (a whole command) and witness. In browsers: later (proofs after the first), first, warmed (the first after prover.warm) and memory [default: task,first, or later,first in browsers]',
       names([...new Set([...CIRCUIT_MEASURES, ...BROWSER_MEASURES])]),
     ),
-    contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
+    contenders: optional(
+      'JavaScript provers to measure [default: zkraft,snarkjs, or zkraft with a baseline]',
+      names(['zkraft', 'snarkjs']),
+    ),
     kernel: option(
       'Kernel tier of zkraft: auto, native, avx512, avx2, fma2 or int2. Further tiers, as in auto,native, are compared with the first',
       'auto',
@@ -131,6 +159,7 @@ export const OPTIONS = {
     ),
     node: optional('Node.js executable to measure [default: the current one]', text),
   },
+  compare: gate,
   trees: {
     kind: option('Kind of the trees: fixed or sparse', 'fixed', oneOf(['fixed', 'sparse'])),
     sizes: option('Tree sizes, as log2 of the number of leaves or entries', '10,18', ascending(LOG_LEAVES_MAX)),
@@ -174,6 +203,9 @@ export function selectMeasures<Measure extends string>(
   if (other) throw usage('measures', `accepts only ${available.join(', ')} ${condition}; received ${other}`);
   return available.filter((measure) => measures?.includes(measure) ?? true);
 }
+
+export const contendersOf = (options: Options<'circuits'>): readonly ('zkraft' | 'snarkjs')[] =>
+  options.contenders ?? (options['baseline-zkey'] === undefined ? ['zkraft', 'snarkjs'] : ['zkraft']);
 
 export type OwnCircuit = Readonly<Record<'zkey' | 'wasm' | 'input', string>>;
 

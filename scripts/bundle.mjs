@@ -32,9 +32,10 @@ const PORTABLE_BUNDLES = {
  */
 const INCLUDED_PACKAGES = /^(@noble\/hashes|csv-parse|lru-cache|micro-eth-signer)(\/|$)/;
 
-/** The modules whose file in `dist/src` includes the packages that they import. Each must import nothing else. */
+/** The modules whose file in `dist` includes the packages that they import. Each must import nothing else. */
 const INLINING_MODULES = [
   // These packages are slow to load.
+  'bench/compare/json-schema.ts',
   'src/api/typebox.ts',
   'src/common/inputs/text.ts',
   'src/common/x509/libraries.ts',

@@ -7,9 +7,9 @@ import { timingSite } from '../browser/site.ts';
 import { LATER_PROOFS, type TimingRequest, type Timings, timeLimitMs } from '../browser/timings.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
-import type { Findings } from '../harness/report.ts';
+import type { CircuitIdentity, Findings } from '../harness/report.ts';
 import { interleave } from '../harness/statistics.ts';
-import { BROWSER_MEASURES, type BrowserName, type Options, selectMeasures } from '../options.ts';
+import { BROWSER_MEASURES, type BrowserName, contendersOf, type Options, selectMeasures } from '../options.ts';
 import { snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import { type BrowserRun, type BrowserSample, browserFindings } from './browser-report.ts';
 import type { CircuitPaths } from './files.ts';
@@ -38,8 +38,11 @@ export async function circuitsInBrowsers(
   const browsers: Browser[] = [];
   for (const name of names) browsers.push(await findBrowser(name, context.signal));
   const runs: BrowserRun[] = [];
+  const circuits: CircuitIdentity[] = [];
+  const findings = (): Findings => ({ circuits, ...browserFindings(measures, runs) });
   for (const circuit of selectCircuits(options, 'semaphore-20', context)) {
-    const { paths, facts } = await prepareCircuit(circuit);
+    const { paths, facts, identity } = await prepareCircuit(circuit);
+    circuits.push(identity);
     for (const [i, browser] of browsers.entries()) {
       const kinds = (['cold', 'warmed', 'memory'] as const).filter((kind) => {
         if (kind === 'cold') return measures.includes('first') || measures.includes('later');
@@ -48,10 +51,10 @@ export async function circuitsInBrowsers(
       const plan = { browser, kinds, hasLater: measures.includes('later'), timeoutMs: timeLimitMs(facts.zkey_bytes) };
       const samples = await takeSamples(plan, paths, options, partOf(circuit.part, i, browsers.length));
       runs.push({ browser, facts, samples });
-      await context.save(browserFindings(measures, runs));
+      await context.save(findings());
     }
   }
-  return browserFindings(measures, runs);
+  return findings();
 }
 
 interface Plan {
@@ -68,7 +71,8 @@ async function takeSamples(
   options: Options<'circuits'>,
   { signal, onProgress }: BenchContext,
 ): Promise<BrowserSample[]> {
-  const { runs = { budgetMs: BUDGET_MS }, contenders, threads } = options;
+  const { runs = { budgetMs: BUDGET_MS }, threads } = options;
+  const contenders = contendersOf(options);
   const libraries = timingSite();
   const site = { ...libraries, 'circuit.zkey': paths.zkey, 'circuit.wasm': paths.wasm };
   const circuit = {

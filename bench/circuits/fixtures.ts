@@ -293,14 +293,14 @@ export async function deriveFiles(paths: CircuitPaths, { signal, onStage }: Fixt
 }
 
 /** Copies a user's input as UTF-8 without a byte order mark, which every prover reads. */
-export async function copyInput(from: string, to: string): Promise<void> {
+export async function copyInput(from: string, to: string, flag = 'input'): Promise<void> {
   let text: string;
   try {
     text = readTextFile(from, LARGE_TEXT_BYTES_MAX);
     JSON.parse(text);
   } catch {
     // The parser's message can quote private input.
-    throw usage('input', 'must be a file with a JSON object that maps signal names to values, of at most 64 MiB');
+    throw usage(flag, 'must be a file with a JSON object that maps signal names to values, of at most 64 MiB');
   }
   await writeFile(to, text, { mode: 0o600 });
 }

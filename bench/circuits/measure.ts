@@ -8,15 +8,22 @@ import { runMeasured, watchChildrenCpu } from '../harness/external-process.ts';
 import { usage } from '../harness/flags.ts';
 import { watchOtherLoad } from '../harness/machine.ts';
 import { interleave, type Sample } from '../harness/statistics.ts';
-import { allCores, CIRCUIT_MEASURES, type Options, selectMeasures } from '../options.ts';
+import { allCores, CIRCUIT_MEASURES, contendersOf, type Options, selectMeasures } from '../options.ts';
 import { type RunningContender, startContender, summaryOf } from '../prover/compare.ts';
 import { describeOurs } from '../prover/ours.ts';
 import { loadSnarkjs, snarkjsArgs, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
+import { isDecided } from './baseline.ts';
 import type { CircuitPaths } from './files.ts';
 import { type CircuitSample, type Claim, MEASURES, type Measure, type ProverName } from './report.ts';
 
 type CircuitsOptions = Options<'circuits'>;
 type MeasureContext = Pick<BenchContext, 'main' | 'workDir' | 'signal' | 'onProgress'>;
+
+/** The files of a circuit, and of the earlier version with which it is compared. */
+export interface Versions {
+  readonly current: CircuitPaths;
+  readonly baseline?: CircuitPaths | undefined;
+}
 
 /** One turn of a round. It starts new processes, and returns one sample for each. */
 interface Step {
@@ -29,9 +36,20 @@ interface Command extends Pick<CircuitSample, 'prover' | 'measure'> {
   call(): Promise<Omit<CircuitSample, 'prover' | 'measure'>>;
 }
 
-/** Returns zkraft's name in the samples of each kernel tier, with that tier. */
-function tiersOf({ kernel: [first = 'auto', ...further] }: CircuitsOptions): (readonly [ProverName, KernelChoice])[] {
-  return [['zkraft', first], ...[...new Set(further)].map((kernel) => [`zkraft with ${kernel}`, kernel] as const)];
+/** One side of a comparison. */
+interface Side {
+  readonly prover: ProverName;
+  readonly paths: CircuitPaths;
+  readonly kernel: KernelChoice;
+}
+
+/** Returns the sides on which zkraft proves: the circuit, its earlier version, and the circuit with each further kernel tier. */
+function ourSides({ current, baseline }: Versions, [first = 'auto', ...further]: readonly KernelChoice[]): Side[] {
+  return [
+    { prover: 'zkraft', paths: current, kernel: first },
+    ...(baseline ? [{ prover: 'baseline', paths: baseline, kernel: first } as const] : []),
+    ...[...new Set(further)].map((kernel) => ({ prover: `zkraft with ${kernel}`, paths: current, kernel }) as const),
+  ];
 }
 
 /** The time for the rounds of one circuit. With the verification, a default run stays below two minutes. */
@@ -43,10 +61,12 @@ const WARM_UP_MS = 3_000;
 const LONG_SAMPLE_MS = 20_000;
 /** Least time for which the warm processes of a round take samples in turn. */
 const ALTERNATION_MS = 2_500;
+/** A gate needs more rounds than an estimate does, so its rounds are shorter. */
+const GATE_ALTERNATION_MS = 1_000;
 
 /** Returns the measures to take. Throws `usage` if there are none. */
 export function measuresOf(options: CircuitsOptions): Measure[] {
-  const { contenders, rapidsnark } = options;
+  const [contenders, { rapidsnark }] = [contendersOf(options), options];
   const measures = selectMeasures(
     { measures: options.measures ?? DEFAULT_MEASURES },
     CIRCUIT_MEASURES,
@@ -65,12 +85,12 @@ const readJson = async (path: string): Promise<unknown> =>
 
 /** Returns the samples of all rounds. Rejects with `bench_failed` if a prover fails or writes an invalid proof. */
 export async function measureCircuit(
-  paths: CircuitPaths,
+  versions: Versions,
   options: CircuitsOptions,
   context: MeasureContext,
 ): Promise<CircuitSample[]> {
   const measures = measuresOf(options);
-  const commands = commandsOf(paths, options, context).filter(
+  const commands = commandsOf(versions, options, context).filter(
     (command) => isSelected(command.prover, options) && measures.includes(command.measure),
   );
   const steps: Step[] = [
@@ -80,24 +100,32 @@ export async function measureCircuit(
     })),
     ...WARM_MEASURES.filter((measure) => measures.includes(measure)).map((measure) => ({
       title: `each ${MEASURES[measure].title}`,
-      take: () => sampleWarm(measure, paths, options, context.signal),
+      take: () => sampleWarm(measure, versions, options, context.signal),
     })),
   ];
+  const isEnough = (values: readonly CircuitSample[][][]): boolean =>
+    isDecided(values.flat(2), values[0]?.length ?? 0, measures, options);
+  const isGate = options['fail-if-slower'] !== undefined;
   const series = await interleave(
     steps.map((step) => () => takeWithLoad(step)),
     0,
-    options.runs ?? { budgetMs: BUDGET_MS },
+    options.runs ?? (isGate ? { budgetMs: options['time-limit'], isEnough } : { budgetMs: BUDGET_MS }),
     (fraction, i) => context.onProgress(fraction, `timing ${steps[i]?.title}`),
   );
   const samples = series.flat().flatMap(({ value }) => value);
   context.onProgress(1, 'verifying the proofs');
   const proofs = samples.filter(({ measure }) => measure !== 'witness');
-  await checkProofs(paths, proofs);
+  const isBaseline = ({ prover }: CircuitSample): boolean => prover === 'baseline';
+  await checkProofs(
+    versions.current,
+    proofs.filter((sample) => !isBaseline(sample)),
+  );
+  if (versions.baseline) await checkProofs(versions.baseline, proofs.filter(isBaseline));
   return samples;
 }
 
-const isSelected = (prover: ProverName, { contenders }: CircuitsOptions): boolean =>
-  prover === 'rapidsnark' || contenders.includes(prover === 'snarkjs' ? prover : 'zkraft');
+const isSelected = (prover: ProverName, options: CircuitsOptions): boolean =>
+  prover === 'rapidsnark' || contendersOf(options).includes(prover === 'snarkjs' ? prover : 'zkraft');
 
 /** Adds the load of other processes to the samples of a step, where the system reports the CPU time of children. */
 async function takeWithLoad(step: Step): Promise<CircuitSample[]> {
@@ -109,7 +137,8 @@ async function takeWithLoad(step: Step): Promise<CircuitSample[]> {
 }
 
 /** Returns the commands whose whole process is timed. */
-function commandsOf(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Command[] {
+function commandsOf(versions: Versions, options: CircuitsOptions, context: MeasureContext): Command[] {
+  const paths = versions.current;
   const { node = process.execPath, threads = allCores(), rapidsnark = '' } = options;
   const { workDir, main, signal } = context;
   const out = join(workDir, 'out');
@@ -126,9 +155,10 @@ function commandsOf(paths: CircuitPaths, options: CircuitsOptions, context: Meas
     return { ...measured, name, proof, publicSignals };
   }
 
-  async function callZkraft(kernel: KernelChoice, witness = ['--wasm', paths.wasm, '--input', paths.input]) {
+  async function callZkraft(measure: Measure, { zkey, wasm, input, wtns }: CircuitPaths, kernel: KernelChoice) {
+    const witness = measure === 'wtns' ? ['--wtns', wtns] : ['--wasm', wasm, '--input', input];
     const { stdout, ...sample } = await call(`zkraft ${VERSION}`, node, [
-      ...[...main.args, 'prove', '--zkey', paths.zkey, ...witness, '--out', out],
+      ...[...main.args, 'prove', '--zkey', zkey, ...witness, '--out', out],
       // The proofs are discarded, so a development key is harmless.
       ...['--allow-insecure-key', '--threads', `${threads}`, '--zkp-kernel', kernel, '--data-dir', workDir, '--json'],
     ]);
@@ -143,46 +173,54 @@ function commandsOf(paths: CircuitPaths, options: CircuitsOptions, context: Meas
 
   const callRapidsnark = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);
 
-  const ours = (measure: Measure, callWith: (kernel: KernelChoice) => ReturnType<Command['call']>): Command[] =>
-    tiersOf(options).map(([prover, kernel]) => ({ prover, measure, call: () => callWith(kernel) }));
+  const ours = (measure: Measure): Command[] =>
+    ourSides(versions, options.kernel).map(({ prover, paths, kernel }) => ({
+      prover,
+      measure,
+      call: () => callZkraft(measure, paths, kernel),
+    }));
 
   return [
-    ...ours('first', callZkraft),
+    ...ours('first'),
     { prover: 'snarkjs', measure: 'first', call: callSnarkjs },
-    ...ours('wtns', (kernel) => callZkraft(kernel, ['--wtns', paths.wtns])),
+    ...ours('wtns'),
     { prover: 'rapidsnark', measure: 'wtns', call: callRapidsnark },
   ];
 }
 
 const WARM_MEASURES = ['witness', 'task'] as const;
 
-/** Returns the provers of a warm measure, each with the contender that its process runs and its kernel tier. */
-function warmProvers(measure: Measure, options: CircuitsOptions): (readonly [ProverName, string, KernelChoice])[] {
+/** Returns the sides of a warm measure, each with the contender that its process runs. */
+function warmSides(measure: Measure, versions: Versions, options: CircuitsOptions): (Side & { contender: string })[] {
+  const other = (prover: ProverName): Side => ({ prover, paths: versions.current, kernel: 'auto' });
   if (measure === 'witness') {
-    return (['zkraft', 'original calculator'] as const).map((prover) => [prover, 'circuit witness', 'auto']);
+    const sides = [...ourSides(versions, []), other('original calculator')];
+    return sides.map((side) => ({ ...side, contender: 'circuit witness' }));
   }
-  const ours = tiersOf(options).map(([prover, kernel]) => [prover, 'circuit', kernel] as const);
-  return [...ours, ['snarkjs', 'snarkjs circuit', 'auto'] as const].filter(([prover]) => isSelected(prover, options));
+  return [
+    ...ourSides(versions, options.kernel).map((side) => ({ ...side, contender: 'circuit' })),
+    { ...other('snarkjs'), contender: 'snarkjs circuit' },
+  ].filter(({ prover }) => isSelected(prover, options));
 }
 
 /** Starts a process for each prover, lets them take samples in turn, and returns the summary of each process. */
 async function sampleWarm(
   measure: Measure,
-  paths: CircuitPaths,
+  versions: Versions,
   options: CircuitsOptions,
   signal: AbortSignal,
 ): Promise<CircuitSample[]> {
   const { node = process.execPath, threads = allCores() } = options;
   const sides: { prover: ProverName; running: RunningContender; taken: Sample[] }[] = [];
   try {
-    for (const [prover, contender, kernel] of warmProvers(measure, options)) {
+    for (const { prover, paths, contender, kernel } of warmSides(measure, versions, options)) {
       // `warmUp` below replaces the contender's own warm-up.
       const request = { contender, params: { ...paths, prover }, threads, kernel, circuitDir: '', warmUp: 0 };
       const side = { prover, running: await startContender(request, node, signal), taken: [] as Sample[] };
       sides.push(side);
       side.taken.push(...(await warmUp(side.running)));
     }
-    const endMs = performance.now() + ALTERNATION_MS;
+    const endMs = performance.now() + (options['fail-if-slower'] === undefined ? ALTERNATION_MS : GATE_ALTERNATION_MS);
     const needsSample = ({ taken: [first] }: (typeof sides)[number]): boolean =>
       first === undefined || (first.wallMs < LONG_SAMPLE_MS && performance.now() < endMs);
     for (let waiting = sides.filter(needsSample); waiting.length > 0; waiting = sides.filter(needsSample)) {

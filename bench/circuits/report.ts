@@ -3,7 +3,7 @@ import type { KernelChoice } from '../../src/prover/internal.ts';
 import { answersOf, type Measurement, resultOf, summaryOf } from '../harness/comparison.ts';
 import { peakOtherLoad } from '../harness/machine.ts';
 import type { Findings } from '../harness/report.ts';
-import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
+import { median, roundsOf, type Sample, significant, timingOf } from '../harness/statistics.ts';
 
 /** The measures. All rows of a measure do the same work. */
 export const MEASURES = {
@@ -17,8 +17,19 @@ export const MEASURES = {
 } as const;
 export type Measure = keyof typeof MEASURES;
 
-/** zkraft and its baselines. The last two are zkraft without its faster witness calculator, and with a further kernel tier. */
-export type ProverName = 'zkraft' | 'snarkjs' | 'rapidsnark' | 'original calculator' | `zkraft with ${KernelChoice}`;
+/**
+ * zkraft and what it is compared with. The last three are zkraft on the earlier version of the circuit, without its faster
+ * witness calculator, and with a further kernel tier.
+ */
+export type ProverName =
+  | 'zkraft'
+  | 'snarkjs'
+  | 'rapidsnark'
+  | 'baseline'
+  | 'original calculator'
+  | `zkraft with ${KernelChoice}`;
+
+const BASELINE_ROW = 'baseline version';
 
 /** Whether a prover's row comes first, in zkraft's colour. */
 const isOurs = (prover: ProverName): boolean => prover.startsWith('zkraft');
@@ -77,7 +88,8 @@ export function measurementOf({ run, samples: all }: CircuitSamples, measure: Me
     };
     // Two rows can have the same kernel tier, to show the noise of the machine.
     const isRepeated = prover !== 'zkraft' && own[0].name === ours[0]?.name;
-    return { name: isRepeated ? `${own[0].name} again` : own[0].name, baseline, figures };
+    const name = isRepeated ? `${own[0].name} again` : own[0].name;
+    return { name: prover === 'baseline' ? BASELINE_ROW : name, baseline, figures, rounds: roundsOf(own) };
   });
   return { measure: MEASURES[measure].title, place: run.circuit, params: { measure, ...run }, rows };
 }
@@ -91,7 +103,11 @@ export function circuitFindings(
   const results = measurements.map(resultOf);
   return {
     node,
-    answers: results.flatMap(answersOf),
+    // baseline.ts compares the versions of a circuit.
+    answers: results.flatMap(({ rows, ...result }) => {
+      const others = rows.filter(({ name }) => name !== BASELINE_ROW);
+      return others.length === 1 && rows.length > 1 ? [] : answersOf({ ...result, rows: others });
+    }),
     results: [summaryOf(measurements), ...results],
     notes: [...measures.map((measure) => MEASURES[measure].note), "Only zkraft's times include verifying the proof."],
     otherLoadPercent: peakOtherLoad(circuits.flatMap(({ samples }) => samples)),

@@ -1,11 +1,14 @@
 /** Prepares the circuits that `--circuits`, `--zkey`, `--wasm` and `--input` select. */
 
+import { mkdtemp } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { fileDigest } from '../../src/common/index.ts';
 import { openZkey } from '../../src/prover/formats/index.ts';
 import { openFile } from '../../src/prover/node/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
-import { readIntoPageCache } from '../harness/external-process.ts';
-import { type Options, type OwnCircuit, ownCircuitOf } from '../options.ts';
+import { usage } from '../harness/flags.ts';
+import type { CircuitIdentity } from '../harness/report.ts';
+import { contendersOf, type Options, type OwnCircuit, ownCircuitOf } from '../options.ts';
 import { countConstraints } from './constraints.ts';
 import { pathsIn } from './files.ts';
 import { builtInCircuit, type CircuitName, copyInput, deriveFiles, unpackCircuit } from './fixtures.ts';
@@ -34,18 +37,47 @@ export function selectCircuits(
   });
 }
 
-/** Returns a circuit's files, and its facts for the report. */
-export async function prepareCircuit({ name, source, cacheDir, part }: SelectedCircuit) {
+/** Returns the files of `--baseline-zkey` and `--baseline-wasm`, if any. Throws `usage` if the flags do not fit together. */
+export function baselineOf(options: Options<'circuits'>, circuits: number): Omit<OwnCircuit, 'input'> | undefined {
+  const { 'baseline-zkey': zkey, 'baseline-wasm': wasm } = options;
+  const given = (['baseline-zkey', 'baseline-wasm', 'baseline-input', 'fail-if-slower'] as const).find(
+    (flag) => options[flag] !== undefined,
+  );
+  if (given === undefined) return undefined;
+  if (!zkey || !wasm) throw usage(zkey ? 'baseline-wasm' : 'baseline-zkey', `is missing, and --${given} needs it`);
+  if (circuits > 1) throw usage('circuits', 'selects several circuits, but a baseline belongs to one');
+  if (!contendersOf(options).includes('zkraft')) throw usage('contenders', 'must include zkraft with a baseline');
+  return { zkey, wasm };
+}
+
+/** Prepares the earlier version of a circuit, in a directory of its own. */
+export async function prepareBaseline(source: OwnCircuit, { cacheDir, part }: SelectedCircuit) {
+  const workDir = await mkdtemp(join(part.workDir, 'baseline-'));
+  const onProgress = (fraction: number, stage: string): void => part.onProgress(fraction, `${stage} of the baseline`);
+  const name = basename(source.zkey, '.zkey');
+  return await prepareCircuit({ name, source, cacheDir, part: { ...part, workDir, onProgress } }, 'baseline-input');
+}
+
+/** Returns a circuit's files, and its facts and digests for the report. `inputFlag` names the input in errors. */
+export async function prepareCircuit({ name, source, cacheDir, part }: SelectedCircuit, inputFlag = 'input') {
   const { signal, workDir, onProgress } = part;
   const isBuiltIn = typeof source === 'string';
   const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
-  if (!isBuiltIn) await copyInput(source.input, pathsIn(workDir).input);
+  if (!isBuiltIn) await copyInput(source.input, pathsIn(workDir).input, inputFlag);
   const paths = isBuiltIn
     ? await builtInCircuit(source, cacheDir, preparation)
     : { ...pathsIn(workDir), ...(await unpackCircuit(source, preparation)) };
   const zkey = openZkey(openFile(paths.zkey, 'zkey'));
   const facts = { circuit: name, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length };
   if (!isBuiltIn) await deriveFiles(paths, preparation);
-  await readIntoPageCache(paths.zkey, signal);
-  return { paths, facts };
+  const identity: CircuitIdentity = {
+    name,
+    constraints: facts.constraints,
+    zkey_bytes: facts.zkey_bytes,
+    wasm_sha256: await fileDigest(paths.wasm, signal),
+    input_sha256: await fileDigest(isBuiltIn ? paths.input : source.input, signal),
+    // This also reads the key into the page cache. Otherwise, only the first process would wait for the disk.
+    zkey_sha256: await fileDigest(paths.zkey, signal),
+  };
+  return { paths, facts, identity };
 }

@@ -33,7 +33,7 @@ export const makeCalculator: ContenderFactory = async ({ params }) => {
   const { encodeWtns } = await import('../../src/prover/formats/index.ts');
   const { WitnessCalculator } = await import('../../src/prover/witness/index.ts');
   const { prover, ...paths } = params as WarmParams;
-  const rewrite = prover === 'zkraft';
+  const rewrite = prover !== 'original calculator';
   const calculator = new WitnessCalculator(await readFile(paths.wasm), undefined, { rewrite });
   const name = rewrite ? `zkraft ${VERSION} (${calculator.isRewritten ? '' : 'not '}rewritten)` : prover;
   const input = await readInput(paths.input);

@@ -7,7 +7,7 @@ import { VERSION, ZkraftError } from '../../src/common/index.ts';
 import type { Config, SettingKey } from '../../src/config/index.ts';
 import { type OptionTable, parseFlags, type ValuesOf } from './flags.ts';
 import { describeMachine, disturbanceWarnings, probeOtherLoad } from './machine.ts';
-import type { Findings, Report } from './report.ts';
+import { type Findings, REPORT_VERSION, type Report } from './report.ts';
 import { mean, sum } from './statistics.ts';
 
 export interface Environment {
@@ -16,6 +16,8 @@ export interface Environment {
   /** Directory in which keys and circuits are kept between runs. */
   readonly dataDir: string;
   readonly config: Config;
+  /** The user's name for the run, or the empty string. */
+  readonly label: string;
   /** Creates a client for a gateway, with the user's API key and CA. */
   readonly connect: (url: string) => Promise<Client>;
   readonly signal: AbortSignal;
@@ -36,7 +38,11 @@ export interface BenchContext extends Environment {
 export interface Benchmark {
   readonly name: string;
   readonly summary: string;
+  /** The descriptions of the positional arguments, by name. */
+  readonly positionals?: Readonly<Record<string, string>>;
   readonly options: OptionTable;
+  /** The flags that only `--help-all` shows. */
+  readonly rareFlags?: readonly string[];
   /** The settings that the benchmark reads, besides the data directory. Each gets its usual flag. */
   readonly settings?: readonly SettingKey[];
   /**
@@ -51,7 +57,7 @@ export interface Benchmark {
   ): Promise<Report>;
 }
 
-interface Definition<Table extends OptionTable> extends Pick<Benchmark, 'name' | 'summary' | 'settings'> {
+interface Definition<Table extends OptionTable> extends Pick<Benchmark, 'name' | 'summary' | 'settings' | 'rareFlags'> {
   readonly options: Table;
   /** Imports the function that takes the measurements. */
   load(): Promise<(options: ValuesOf<Table>, context: BenchContext) => Promise<Findings>>;
@@ -70,7 +76,9 @@ export function benchmark<Table extends OptionTable>({ load, ...definition }: De
         const other_load_percent = otherLoadPercent ?? Math.round(mean(probes));
         const disturbingLoad = findings.isRemote ? 0 : other_load_percent;
         return {
+          report_version: REPORT_VERSION,
           bench: definition.name,
+          label: environment.label,
           version: VERSION,
           date,
           machine: { ...describeMachine(), other_load_percent },

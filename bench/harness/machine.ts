@@ -7,7 +7,7 @@ import { UNCERTAIN_FACTOR } from './statistics.ts';
 
 const PROBE_MS = 250;
 /** An idle desktop stays below this share of its CPUs. */
-const BUSY_PERCENT = 15;
+export const BUSY_PERCENT = 15;
 
 /** Returns the hardware, reduced to the limits of this process's control groups. */
 export function describeMachine(): Report['machine'] {

@@ -7,6 +7,7 @@ import {
   type Answer,
   type Caution,
   cautionsOf,
+  circuitTexts,
   columnsOf,
   dateText,
   estimateIn,
@@ -16,6 +17,7 @@ import {
   paramsText,
   type Report,
   type Result,
+  titleOf,
 } from './report.ts';
 import { explanationsOf } from './terms.ts';
 
@@ -179,8 +181,8 @@ function fitsPhoneScreen({ answers, results }: Report): boolean {
 }
 
 export function reportHtml(report: Report): string {
-  const { bench, answers, results, command } = report;
-  const notes = [machineText(report), ...gpuTexts(report), ...explanationsOf(report)];
+  const { answers, results, command } = report;
+  const notes = [machineText(report), ...circuitTexts(report), ...gpuTexts(report), ...explanationsOf(report)];
   const first = fitsPhoneScreen(report) ? answers : answers.slice(0, FIRST_ANSWERS);
   const further = answers.slice(first.length);
   return `<!doctype html>
@@ -189,11 +191,11 @@ export function reportHtml(report: Report): string {
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="content-security-policy" content="default-src 'none'; style-src 'unsafe-inline'">
-<title>zkraft bench ${html(bench)}</title>
+<title>${html(titleOf(report))}</title>
 <style>${STYLE}</style>
 </head>
 <body>
-<header><h1>zkraft bench ${html(bench)}</h1><p>${html(dateText(report))}</p></header>
+<header><h1>${html(titleOf(report))}</h1><p>${html(dateText(report))}</p></header>
 ${cautionsOf(report).map(cautionHtml).join('\n')}
 <div class="overview">
 <section><dl>

@@ -2,6 +2,7 @@
 import { wrapText } from '../../src/common/index.ts';
 import {
   cautionsOf,
+  circuitTexts,
   columnsOf,
   dateText,
   gpuTexts,
@@ -10,6 +11,7 @@ import {
   paramsText,
   type Report,
   type Result,
+  titleOf,
 } from './report.ts';
 import { explanationsOf, methodOf } from './terms.ts';
 
@@ -33,7 +35,7 @@ export function reportLines(report: Report, details = false): string[] {
   const { answers, results, command } = report;
   const shown = details ? results : results.slice(0, 1);
   const footer = details
-    ? [...gpuTexts(report), ...explanationsOf(report)]
+    ? [...circuitTexts(report), ...gpuTexts(report), ...explanationsOf(report)]
     : [...methodOf(report), 'Add --details for every table and its terms, or --html FILE for a report with a chart.'];
   return separated([
     [
@@ -45,7 +47,7 @@ export function reportLines(report: Report, details = false): string[] {
     ...shown.map(resultLines),
     paragraphs([
       machineText(report),
-      ...(details ? [`zkraft bench ${report.bench}, ${dateText(report)}`] : []),
+      ...(details || report.label ? [`${titleOf(report)}, ${dateText(report)}`] : []),
       ...footer,
     ]),
   ]);

@@ -8,7 +8,7 @@ export type Params = Readonly<Record<string, string | number>>;
 
 /**
  * Measured values. The end of a key gives the unit: `_ms`, `_mb` (MiB), `_kb` (kB), `_bytes`, `_percent` or `_per_s`.
- * Any other key is a count, a ratio, or names its unit. A value that was not measured is undefined. `KEY_low` and
+ * `KEY_ratio` compares the `KEY` of two reports. Any other key is a count, a ratio, or names its unit. A value that was not measured is undefined. `KEY_low` and
  * `KEY_high` are the bounds of the 95% confidence interval of `KEY`.
  */
 export type Figures = Readonly<Record<string, number | undefined>>;
@@ -203,7 +203,9 @@ export function duration(ms: number): string {
 export function formatEstimate(key: string, { value, low, high }: Estimate): string {
   const isRatio = /^ratio|(ratio|speedup)$/.test(key);
   if (low === undefined || high === undefined)
-    return isRatio ? `about ${Number(value.toPrecision(1)).toLocaleString('en')}` : formatFigure(key, value);
+    return isRatio && !key.endsWith('_ratio')
+      ? `about ${Number(value.toPrecision(1)).toLocaleString('en')}`
+      : formatFigure(key, value);
   const [size, unit] = key.endsWith('_ms') ? timeUnitOf(Math.min(high, 2 * value)) : [1, undefined];
   const placeOf = (number: number): number => Math.floor(Math.log10(number / size));
   const lastPlace = Math.max(placeOf(value - low), placeOf(value) - 2);
@@ -236,6 +238,9 @@ const wordsOf = (key: string): string =>
     .replace(/_per_s$/, '/s')
     .replaceAll('_', ' ');
 
+const columnTitle = (key: string): string =>
+  TITLES[key] ?? (key.endsWith('_speedup') ? 'Speedup' : capitalized(wordsOf(key)));
+
 /** Returns the columns of a result, each with one cell of text per row. Omits figures that no row has. */
 export function columnsOf({ rows }: Result): { key: string; title: string; cells: string[] }[] {
   const keys = rows.flatMap(({ figures }) => Object.keys(figures));
@@ -243,7 +248,7 @@ export function columnsOf({ rows }: Result): { key: string; title: string; cells
     .filter((key) => !WITHOUT_COLUMN.test(key) && rows.some(({ figures }) => figures[key] !== undefined))
     .map((key) => ({
       key,
-      title: TITLES[key] ?? (key.endsWith('_speedup') ? 'Speedup' : capitalized(wordsOf(key))),
+      title: columnTitle(key.replace(/_ratio$/, '')),
       cells: rows.map(({ figures }) => {
         const estimate = estimateIn(figures, key);
         return estimate === undefined ? '' : formatEstimate(key, estimate);
@@ -265,6 +270,16 @@ export function machineText({ machine, node, isRemote }: Report): string {
 
 /** Returns a line about the GPU, if the report has one. */
 export const gpuTexts = ({ gpu }: Report): string[] => (gpu === undefined ? [] : [`GPU: ${paramsText(gpu)}`]);
+
+export const titleOf = ({ bench, label }: Report): string => `zkraft bench ${bench}${label ? `: ${label}` : ''}`;
+
+/** Returns a line with the beginning of each circuit's digests. */
+export const circuitTexts = ({ circuits = [] }: Findings): string[] =>
+  circuits.map(({ name, baseline, zkey_sha256: key, wasm_sha256: calculator, input_sha256: input }) => {
+    const known = Object.entries({ key, calculator, input }).filter(([, digest]) => digest !== undefined);
+    const digests = known.map(([file, digest]) => `${file} ${digest?.slice(0, 12)}`);
+    return `SHA-256 for ${baseline ? 'the baseline' : name}: ${digests.join(', ')}`;
+  });
 
 export const dateText = ({ date }: Report): string =>
   date === undefined ? 'date not recorded' : `${date.slice(0, 10)} ${date.slice(11, 16)} UTC`;

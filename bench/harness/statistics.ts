@@ -8,7 +8,7 @@
  * evaluation", OOPSLA 2007).
  */
 import { invariant } from '../../src/common/core/index.ts';
-import { type Estimate, figuresOf, formatEstimate } from './report.ts';
+import { type Estimate, figuresOf, formatEstimate, type Round } from './report.ts';
 
 export const METHOD = "In parentheses: 95% confidence intervals of geometric means (Student's t, paired for ratios).";
 
@@ -45,31 +45,72 @@ export const geometricMean = (values: readonly number[]): number => Math.exp(mea
 /** Rounds `value` to `digits` significant digits. Fixed decimal places would not suit both nanoseconds and minutes. */
 export const significant = (value: number, digits = 5): number => Number(value.toPrecision(digits));
 
-/** The 97.5% quantiles of Student's t distribution with 1 to 10 degrees of freedom. */
-const T_QUANTILES = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
+/** The chance that an interval misses the true value. */
+export const ALPHA = 0.05;
 
-/** Beyond the table, Fisher's expansion is within 0.1% (Abramowitz and Stegun, 26.7.5). */
-const tQuantile = (degrees: number): number =>
-  T_QUANTILES[degrees - 1] ?? 1.96 + 2.372 / degrees + 2.823 / degrees ** 2;
+/** Returns P(|T| < t) for Student's t, where `angle` is atan(t / sqrt(degrees)) (Abramowitz and Stegun, 26.7.3 and 26.7.4). */
+function tCoverage(angle: number, degrees: number): number {
+  const isOdd = degrees % 2 === 1;
+  let series = 0;
+  for (let power = Number(isOdd), term = Math.cos(angle) ** power; power < degrees - 1; power += 2) {
+    series += term;
+    term *= (Math.cos(angle) ** 2 * (power + 1)) / (power + 2);
+  }
+  return isOdd ? (2 / Math.PI) * (angle + Math.sin(angle) * series) : Math.sin(angle) * series;
+}
 
-/** Returns the geometric mean of positive samples, with its 95% confidence interval. One sample gives no interval. */
-export function estimateOf(samples: readonly number[]): Estimate {
+/** Returns the t that |T| exceeds with the probability `alpha`, by bisection. */
+function tQuantile(degrees: number, alpha: number): number {
+  let [low, high] = [0, Math.PI / 2];
+  while (high - low > 1e-12) {
+    const angle = (low + high) / 2;
+    if (tCoverage(angle, degrees) < 1 - alpha) low = angle;
+    else high = angle;
+  }
+  return Math.sqrt(degrees) * Math.tan(high);
+}
+
+const around = (centre: number, margin?: number): Estimate => {
+  const value = significant(Math.exp(centre));
+  if (margin === undefined) return { value };
+  return { value, low: significant(Math.exp(centre - margin)), high: significant(Math.exp(centre + margin)) };
+};
+
+/** Returns the geometric mean of positive samples, with its confidence interval. One sample gives no interval. */
+export function estimateOf(samples: readonly number[], alpha = ALPHA): Estimate {
   const logs = samples.map(Math.log);
   assertSamples(logs);
   const centre = mean(logs);
-  const value = significant(Math.exp(centre));
-  if (logs.length === 1) return { value };
+  if (logs.length === 1) return around(centre);
   const variance = sum(logs.map((log) => (log - centre) ** 2)) / (logs.length - 1);
-  const margin = tQuantile(logs.length - 1) * Math.sqrt(variance / logs.length);
-  return { value, low: significant(Math.exp(centre - margin)), high: significant(Math.exp(centre + margin)) };
+  return around(centre, tQuantile(logs.length - 1, alpha) * Math.sqrt(variance / logs.length));
 }
 
 /** A figure is of little use for planning if its interval reaches this multiple of it. */
 export const UNCERTAIN_FACTOR = 1.5;
 
 /** Estimates `samples` divided by `reference`. Samples with the same index must come from the same round. */
-export const ratioOf = (samples: readonly number[], reference: readonly number[]): Estimate =>
-  estimateOf(samples.slice(0, reference.length).map((sample, round) => sample / (reference[round] as number)));
+export const ratioOf = (samples: readonly number[], reference: readonly number[], alpha = ALPHA): Estimate =>
+  estimateOf(
+    samples.slice(0, reference.length).map((sample, round) => sample / (reference[round] as number)),
+    alpha,
+  );
+
+/**
+ * Divides the estimates of two separate runs. The margins of their logarithms add in quadrature, which is slightly wider
+ * than Welch's interval (Banerjee, "Approximate confidence interval for linear functions of means", 1961).
+ */
+export function independentRatio(estimate: Estimate, reference: Estimate): Estimate {
+  const margins = [estimate, reference].flatMap(({ low, high }) => (low && high ? Math.log(high / low) / 2 : []));
+  return around(Math.log(estimate.value / reference.value), margins.length === 2 ? Math.hypot(...margins) : undefined);
+}
+
+/** Returns the samples as the rounds of a row. A CPU time that was too short to be counted is omitted. */
+export const roundsOf = (samples: readonly Sample[]): Round[] =>
+  samples.map(({ wallMs, cpuMs }) => ({
+    wall_ms: significant(wallMs),
+    cpu_ms: cpuMs ? significant(cpuMs) : undefined,
+  }));
 
 /**
  * Summarises samples as the figures of a row. With the `reference` samples of the same rounds, the figures include the
@@ -82,12 +123,13 @@ export function timingOf(samples: readonly Sample[], reference?: readonly Sample
   };
   const timesOf = (some: readonly Sample[]): number[] => some.map(({ wallMs }) => wallMs);
   const peak = over('peakRssMb', 1);
+  const cpuTimes = samples.flatMap(({ cpuMs }) => cpuMs || []);
   return {
     ...figuresOf('wall_ms', estimateOf(timesOf(samples))),
     ...(reference && figuresOf('ratio_wall', ratioOf(timesOf(samples), timesOf(reference)))),
     min_ms: over('wallMs', 0),
     max_ms: over('wallMs', 1),
-    cpu_ms: over('cpuMs', 0.5),
+    ...(cpuTimes.length === samples.length ? figuresOf('cpu_ms', estimateOf(cpuTimes)) : { cpu_ms: undefined }),
     peak_rss_mb: peak && Math.round(peak),
   };
 }
@@ -113,8 +155,13 @@ export function speedupText(speedup: Estimate, other: string, margin = 1): strin
   return `${times(speedup)} as fast as ${other} (inconclusive)`;
 }
 
-/** A number of rounds, or as many as fit in a time, within `ROUNDS`. */
-export type Rounds = number | { readonly budgetMs: number };
+/**
+ * A number of rounds, or as many as fit in a time, within `ROUNDS`. `isEnough` replaces the upper bound: it receives the
+ * values of each operation after each round, and ends the rounds by returning true.
+ */
+export type Rounds<Value = unknown> =
+  | number
+  | { readonly budgetMs: number; readonly isEnough?: (values: readonly Value[][]) => boolean };
 
 /** With fewer than three rounds, an interval is too wide to be of use. */
 const ROUNDS = { min: 3, max: 10 };
@@ -127,7 +174,7 @@ const ROUNDS = { min: 3, max: 10 };
 export async function interleave<Value>(
   operations: readonly (() => Promise<Value>)[],
   warmUpRounds: number,
-  rounds: Rounds,
+  rounds: Rounds<Value>,
   onTurn?: (fraction: number, index: number) => void,
 ): Promise<{ readonly wallMs: number; readonly value: Value }[][]> {
   const series = operations.map(() => [] as { wallMs: number; value: Value }[]);
@@ -138,7 +185,8 @@ export async function interleave<Value>(
     if (typeof rounds === 'number') return rounds;
     const roundMs = ((performance.now() - beginMs) * order.length) / turns;
     const fitting = Math.floor(rounds.budgetMs / roundMs) - warmUpRounds;
-    return Math.min(ROUNDS.max, Math.max(ROUNDS.min, fitting || 0));
+    const most = rounds.isEnough ? Number.POSITIVE_INFINITY : ROUNDS.max;
+    return Math.min(most, Math.max(ROUNDS.min, fitting || 0));
   };
   for (let round = -warmUpRounds; round < plannedRounds(); round++) {
     for (const [index, operation] of order) {
@@ -151,6 +199,7 @@ export async function interleave<Value>(
       turns += 1;
     }
     order.reverse();
+    if (typeof rounds !== 'number' && rounds.isEnough?.(series.map((own) => own.map(({ value }) => value)))) break;
   }
   return series;
 }

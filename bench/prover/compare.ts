@@ -9,7 +9,7 @@
 import { failure } from '../harness/benchmark.ts';
 import { Child } from '../harness/child.ts';
 import type { Row } from '../harness/report.ts';
-import { mean, type Sample, timingOf } from '../harness/statistics.ts';
+import { mean, roundsOf, type Sample, timingOf } from '../harness/statistics.ts';
 import type { ContenderMethods, ContenderRequest, ReadyContender } from './contender-server.ts';
 
 /** A contender in its own process, after its warm-up. */
@@ -89,6 +89,7 @@ export const rowsOf = (sides: readonly Side[]): Row[] =>
     name: ready.name,
     baseline: i > 0,
     figures: timingOf(samples, i === 0 ? undefined : sides[0]?.samples),
+    rounds: roundsOf(samples),
   }));
 
 /** Summarises the samples of one process as one. */

@@ -11,7 +11,7 @@ import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { answersOf } from '../harness/comparison.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import { type Findings, formatNumber, type Result } from '../harness/report.ts';
-import { interleave, median, significant, timingOf } from '../harness/statistics.ts';
+import { interleave, median, roundsOf, significant, timingOf } from '../harness/statistics.ts';
 import { versionOf } from '../prover/snarkjs-curve.ts';
 
 const BASELINE = '@zk-kit/lean-imt';
@@ -93,7 +93,7 @@ export async function measureBlocks(
       const own = series[i] as PageSample[];
       const stallMs = significant(median(own.map((sample) => sample.stallMs)));
       const figures = { ...timingOf(own, i === 0 ? undefined : series[0]), longest_stall_ms: stallMs };
-      return { name, baseline: i > 0, figures };
+      return { name, baseline: i > 0, figures, rounds: roundsOf(own) };
     });
     paths.unshift({ title: `finding a path among ${leaves} in ${browser.title}`, params: { runs }, rows });
     exports.push({

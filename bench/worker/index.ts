@@ -16,7 +16,7 @@ import { readBudget } from '../../src/worker/index.ts';
 import { selectCircuits } from '../circuits/selection.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
 import { names } from '../harness/flags.ts';
-import type { Findings } from '../harness/report.ts';
+import type { CircuitIdentity, Findings } from '../harness/report.ts';
 import { interleave } from '../harness/statistics.ts';
 import { type Options, WORKER_SETTINGS } from '../options.ts';
 import { examineGpu } from './gpu.ts';
@@ -48,6 +48,7 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   if (isNativeKernel(config.get('zkp.kernel'))) flags['zkp-kernel'] = 'auto';
 
   const circuits: CircuitTurns[] = [];
+  const identities: CircuitIdentity[] = [];
   /** The setups that have failed. They take no further turn, and their earlier turns are discarded. */
   const failed = new Set<Setup>();
   const dropGpu = (): void => {
@@ -60,6 +61,7 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     const shown = (texts: Iterable<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
     return {
       ...found,
+      circuits: identities,
       answers: native.whyNot ? [...found.answers, { subject: 'native kernels', figure: native.whyNot }] : found.answers,
       gpu,
       notes: [...found.notes, ...plan.notes],
@@ -83,7 +85,8 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     await context.save(completed(UNFINISHED));
   }
   for (const circuit of selected) {
-    const { tasks, workloads, facts } = await prepareTasks(circuit);
+    const { tasks, workloads, facts, identity } = await prepareTasks(circuit);
+    identities.push(identity);
     // A GPU's process is about as large as a prover, and the system needs memory too.
     const residentMbMax = memoryBytes / 2 ** 20 / (2 * plan.setups.length);
     const durationMs = 1_000 * options.seconds;

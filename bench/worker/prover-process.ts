@@ -31,6 +31,8 @@ export interface ProverRequest {
 /** What one turn measured. */
 export interface Turn {
   readonly proofsPerSecond: number;
+  /** CPU time per proof. Undefined if another process takes part. */
+  readonly cpuMs?: number | undefined;
   readonly gpuSharePercent: number;
   readonly peakRssMb: number;
   readonly otherLoadPercent?: number | undefined;
@@ -113,12 +115,14 @@ const methods = {
     workload: string;
     durationMs: number;
   }): Promise<Turn & { proofs: ProveResult[] }> {
-    const otherLoad = watchOtherLoad();
+    const [otherLoad, cpuBefore] = [watchOtherLoad(), process.cpuUsage()];
     const { backends, elapsedMs } = await runBacklog(runs[workload] as Run, prover.slots, durationMs);
+    const { user, system } = process.cpuUsage(cpuBefore);
     // The GPU and an external prover run in processes of their own, which would count as other load.
     const hasOtherProcess = prover.backend === 'webgpu' || prover.backend === 'command';
     return {
       proofsPerSecond: (1_000 * backends.length) / elapsedMs,
+      cpuMs: hasOtherProcess ? undefined : (user + system) / 1_000 / backends.length,
       gpuSharePercent: (100 * backends.filter((backend) => backend === 'webgpu').length) / backends.length,
       peakRssMb: ownPeakRssMb(),
       otherLoadPercent: hasOtherProcess ? undefined : otherLoad(),

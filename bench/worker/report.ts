@@ -11,7 +11,7 @@ import {
   type Result,
   type Row,
 } from '../harness/report.ts';
-import { estimateOf, geometricMean, mean, ratioOf, speedupText } from '../harness/statistics.ts';
+import { estimateOf, geometricMean, mean, ratioOf, roundsOf, speedupText } from '../harness/statistics.ts';
 import type { Turn } from './prover-process.ts';
 
 /** The settings that the benchmark varies. */
@@ -143,12 +143,13 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
         circuit: circuit.facts.circuit,
         workload,
         figures: costFigures(ratesOf(turns), Math.min(cores, setup.threads)),
+        rounds: roundsOf(turns.map(({ proofsPerSecond, cpuMs }) => ({ wallMs: 1_000 / proofsPerSecond, cpuMs }))),
       })),
     );
   const costRows = (setup: Setup): Row[] =>
-    costsWith(setup).map(({ circuit, workload, figures }) => {
+    costsWith(setup).map(({ circuit, workload, figures, rounds }) => {
       const words = [circuits.length > 1 && circuit, workload, setup !== standard && setup.name];
-      return { name: words.filter(Boolean).join(', '), figures };
+      return { name: words.filter(Boolean).join(', '), figures, rounds };
     });
   const title = `this host, by default with ${plural(standard.threads, 'thread')} of WebAssembly`;
   const [only] = circuits.length === 1 ? circuits : [];

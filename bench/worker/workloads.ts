@@ -14,7 +14,7 @@ import {
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { element } from '../circuits/fixtures.ts';
 import { prepareCircuit, type SelectedCircuit } from '../circuits/selection.ts';
-import type { Params } from '../harness/report.ts';
+import type { CircuitIdentity, Params } from '../harness/report.ts';
 
 /** The paths of the leaves that Merkle tasks prove, by the order of those leaves. */
 export type LeafPaths = Readonly<Record<'random' | 'adjacent', readonly MerklePath[]>>;
@@ -41,6 +41,7 @@ export interface PreparedTasks {
   readonly tasks: Tasks;
   readonly workloads: readonly string[];
   readonly facts: Params & { readonly circuit: string };
+  readonly identity: CircuitIdentity;
 }
 
 /** Proofs share the levels that their paths have in common, so a small tree would make random leaves too cheap. */
@@ -75,16 +76,21 @@ async function merkleTasks(depth: number, { name, cacheDir, part }: SelectedCirc
   const leafPaths = join(workDir, 'leaf-paths');
   const random = pathsOf((i) => Number(element(`index ${i}`) % BigInt(LEAVES)));
   await writeFile(leafPaths, serialize({ random, adjacent: pathsOf((i) => i) } satisfies LeafPaths));
+  const {
+    constraints,
+    files: { zkey, wasm },
+  } = pinned.manifest;
   return {
     tasks: { kind: 'merkle', circuitId: name, artifactsDir, leafPaths, verificationKey },
     workloads: ['random leaves', 'adjacent leaves'],
     facts: { circuit: name, leaves: leaves.length },
+    identity: { name, constraints, zkey_bytes: zkey.bytes, zkey_sha256: zkey.digest, wasm_sha256: wasm?.digest },
   };
 }
 
 /** The calculator gets the limits that it would have if the circuit were registered with this input as its sample. */
 async function registeredTasks(circuit: SelectedCircuit): Promise<PreparedTasks> {
-  const { paths, facts } = await prepareCircuit(circuit);
+  const { paths, facts, identity } = await prepareCircuit(circuit);
   const wasm = await readFile(paths.wasm);
   const calculator = new WitnessCalculator(wasm, undefined, {
     rewrite: circuit.part.config.get('zkp.rewrite_calculators'),
@@ -93,5 +99,5 @@ async function registeredTasks(circuit: SelectedCircuit): Promise<PreparedTasks>
   const cost = { witnessBytes: calculator.memoryBytes, measured: true };
   const memoryBytes = witnessBytesMax({ circuitType: 'custom', files: { wasm } }, cost);
   const witnessLimits = memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };
-  return { tasks: { kind: 'registered', ...paths, witnessLimits }, workloads: ['tasks'], facts };
+  return { tasks: { kind: 'registered', ...paths, witnessLimits }, workloads: ['tasks'], facts, identity };
 }

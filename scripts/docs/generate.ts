@@ -6,6 +6,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { REPORT_SCHEMA } from '../../bench/compare/report-schema.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { chartPage } from './circuits-chart.ts';
 import { commandsPage } from './commands.ts';
@@ -25,6 +26,7 @@ export async function pages(): Promise<ReadonlyMap<string, string>> {
     ['docs/reference/metrics.md', await metricsPage()],
     ['docs/reference/http.md', await httpPage()],
     ['docs/reference/sdk.md', sdkPage()],
+    ['docs/reference/bench-report.schema.json', `${JSON.stringify(REPORT_SCHEMA, null, 2)}\n`],
     [DESIGN_NOTE, designNote()],
     ['docs/circuits.svg', chartPage()],
   ]);

@@ -54,7 +54,7 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
       fs.writeFileSync(flag('--out') + '/public.json', '["9"]');
       console.log(JSON.stringify({ kernel: flag('--zkp-kernel'), timings_ms: { loadMs: 1 } }));`;
     const options = parseFlags(OPTIONS.circuits, { contenders: 'zkraft', measures: 'first', runs: '1', ...flags });
-    return measureCircuit(paths, options, {
+    return measureCircuit({ current: paths }, options, {
       main: { command: process.execPath, args: ['-e', script] },
       workDir: directory,
       signal,

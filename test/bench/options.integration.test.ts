@@ -32,6 +32,8 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['circuits', 'measures', ['', 'later']],
   ['circuits', 'browser', ['safari']],
   ['circuits', 'contenders', ['gnark']],
+  ['circuits', 'fail-if-slower', ['-5', 'ten', '1e1']],
+  ['compare', 'by', ['both']],
   ['circuits', 'rapidsnark', ['/no/such/file'], 'file_not_found'],
   ['worker', 'threads', ['0', '4,2', '257']],
   ['cluster', 'circuit', ['claim']],
@@ -49,6 +51,7 @@ function run(name: string, flags: Record<string, string>): Promise<unknown> {
     main: { command: '', args: [] },
     dataDir: '',
     config: loadConfig(),
+    label: '',
     connect: () => assert.fail('the benchmark connected'),
     signal: new AbortController().signal,
     onProgress,
@@ -69,6 +72,18 @@ it('bench circuits requires --zkey, --wasm and --input together', async () => {
   await assert.rejects(run('circuits', { zkey: file, input: file }), { code: 'usage', field: 'wasm' });
 });
 
+it('a gate needs both files of a baseline, one circuit and zkraft', async () => {
+  const baseline = { 'baseline-zkey': process.execPath, 'baseline-wasm': process.execPath };
+  for (const [flags, field] of [
+    [{}, 'baseline-zkey'],
+    [{ 'baseline-zkey': process.execPath }, 'baseline-wasm'],
+    [{ ...baseline, circuits: 'sha256,rsa' }, 'circuits'],
+    [{ ...baseline, contenders: 'snarkjs' }, 'contenders'],
+    [{ ...baseline, browser: 'chromium' }, 'baseline-zkey'],
+  ] as const)
+    await assert.rejects(run('circuits', { 'fail-if-slower': '10', ...flags }), { code: 'usage', field });
+});
+
 it('bench trees --kind sparse rejects too many entries, a depth at which random keys may collide, and follow', async () => {
   for (const [field, value] of Object.entries({ sizes: '23', depth: '55', measures: 'follow' })) {
     await assert.rejects(run('trees', { kind: 'sparse', [field]: value }), { code: 'usage', field });
@@ -79,7 +94,7 @@ it('bench cluster --url rejects the flags of a local cluster', async () => {
   await assert.rejects(run('cluster', { url: 'http://a', threads: '2' }), { code: 'usage', field: 'threads' });
 });
 
-for (const flag of ['out', 'html']) {
+for (const flag of ['out', 'html', 'markdown']) {
   it(`a benchmark does not start if --${flag} names an existing file, and leaves that file unchanged`, async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
     t.after(() => rm(directory, { recursive: true }));

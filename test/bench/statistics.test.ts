@@ -22,8 +22,11 @@ describe('intervals', () => {
     assert.deepEqual(logsOf(ratioOf(first.map(Math.exp), second.map(Math.exp))), [-2.46, -1.58, -0.7]);
   });
 
-  it('the margin uses the published quantiles of t, also beyond the table', () => {
-    for (const [count, t] of [
+  it('the margin uses the published quantiles of t', () => {
+    for (const [count, t, alpha] of [
+      [2, 63.657, 0.01],
+      [4, 12.924, 0.001],
+      [30, 3.038, 0.005],
       [2, 12.706],
       [4, 3.182],
       [12, 2.201],
@@ -31,7 +34,10 @@ describe('intervals', () => {
       [120, 1.98],
     ] as const) {
       // The logarithms are 1 and -1 in turn, so their standard error is 1 / sqrt(count - 1).
-      const { high = 0 } = estimateOf(Array.from({ length: count }, (_, i) => Math.exp((-1) ** i)));
+      const { high = 0 } = estimateOf(
+        Array.from({ length: count }, (_, i) => Math.exp((-1) ** i)),
+        alpha,
+      );
       assert.ok(Math.abs(Math.log(high) * Math.sqrt(count - 1) - t) < 0.003, `${count} samples`);
     }
   });
