@@ -3,7 +3,7 @@
  * rows by their names and figures by their keys, apart from the names of releases, kernels and a single circuit.
  */
 import { basename } from 'node:path';
-import { readJsonFile, VERSION, ZkraftError } from '../../src/common/index.ts';
+import { messageOf, readJsonFile, VERSION, ZkraftError } from '../../src/common/index.ts';
 import { BUSY_PERCENT } from '../harness/machine.ts';
 import {
   type Answer,
@@ -27,14 +27,20 @@ type Pair<Value> = readonly [before: Value, after: Value];
 
 const PAIRED_RUN = 'zkraft bench circuits --baseline-zkey FILE --baseline-wasm FILE';
 const SEPARATE_RUNS = `separate runs often differ by more than these intervals, even on one machine. For a gate, measure both versions in one run: ${PAIRED_RUN}`;
+const SAVE_REPORT = 'save a report with zkraft bench NAME --out FILE';
 const METHOD =
   'Each ratio is the new figure divided by the old one. Its interval combines those of the two runs, and does not cover a change of the machine between them.';
 
 /** Reads a report. Throws `file_invalid` if it is none, or if its format is too old or too new. */
 export function readReport(path: string): Report {
-  const json = readJsonFile(path) as Partial<Report> | null;
   const invalid = (problem: string, remedy: string) =>
     new ZkraftError('file_invalid', `${path} ${problem}`, { remedy });
+  let json: Partial<Report> | null;
+  try {
+    json = readJsonFile(path) as typeof json;
+  } catch (cause) {
+    throw invalid(`cannot be read as JSON: ${messageOf(cause)}`, SAVE_REPORT);
+  }
   const format = json?.report_version;
   if (typeof format === 'number' && format > REPORT_VERSION)
     throw invalid(`has the report_version ${format}, and this release reads up to ${REPORT_VERSION}`, 'upgrade zkraft');
@@ -44,7 +50,7 @@ export function readReport(path: string): Report {
   const isTooOld = format === undefined && typeof json?.bench === 'string';
   throw invalid(
     isTooOld ? 'is too old to compare' : `is not a benchmark report: ${error.instancePath || 'it'} ${error.message}`,
-    'save a new report with zkraft bench NAME --out FILE',
+    SAVE_REPORT,
   );
 }
 

@@ -106,7 +106,8 @@ describe('comparing reports', () => {
       [write('ancient.json', { bench: 'circuits', rows: [] }), /too old/],
       [write('future.json', { report_version: 2 }), /upgrade zkraft/],
       [saved('worker'), /no figure in common/],
-      [join(dir, 'absent.json'), /absent\.json/],
+      [join(dir, 'absent.json'), /absent\.json cannot be read/],
+      [join(PACKAGE_ROOT, 'README.md'), /cannot be read as JSON/],
     ] as const) {
       const { code, stderr } = await callCli(['bench', 'compare', path, VERSION_1, '--fail-if-slower', '10']);
       assert.equal(code, 2, stderr);

@@ -38,10 +38,10 @@ it('the workflow fails with 3, and still writes the report to the summary', () =
   for (const [path, content] of Object.entries({
     'package.json': '{}',
     'node_modules/.bin/zkraft': `#!/bin/sh\nexec '${process.execPath}' '${MAIN}' "$@"\n`,
-    'base/circuits/claim.circom': squarings('secret', 300),
-    'base/circuits/input.json': '{"secret": "3"}',
-    'circuits/claim.circom': squarings('renamed', 3_000),
-    'circuits/input.json': '{"renamed": "3"}',
+    'base/zk/claim.circom': squarings('secret', 300),
+    'base/zk/input.json': '{"secret": "3"}',
+    'zk/claim.circom': squarings('renamed', 3_000),
+    'zk/input.json': '{"renamed": "3"}',
   })) {
     mkdirSync(dirname(join(dir, path)), { recursive: true });
     writeFileSync(join(dir, path), content, { mode: 0o700 });
@@ -64,8 +64,8 @@ it('a report identifies both versions, keeps each round, and has every field of 
       ([flag, path]) => `--${prefix}${flag}=${path}`,
     );
   const versions = [
-    ...files('', 'build/old', 'base/circuits/input.json'),
-    ...files('baseline-', 'build/new', 'circuits/input.json'),
+    ...files('', 'build/old', 'base/zk/input.json'),
+    ...files('baseline-', 'build/new', 'zk/input.json'),
   ];
   const flags = '--measures task,first,witness --runs 2 --fail-if-slower 9000 --label undo --json'.split(' ');
   const report: Report = JSON.parse((await zkraft(['bench', 'circuits', ...versions, ...flags], {}, dir)).stdout);
