@@ -2,7 +2,6 @@
 export {
   limitWarnings,
   offeredMemoryBytes,
-  provingMemoryBytes,
   readBudget,
   requireAddressSpace,
   requireMemory,
