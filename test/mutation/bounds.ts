@@ -921,8 +921,8 @@ const WORKER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/worker/circuits/circuits.ts',
-        find: 'if (wanted.has(digest)) continue;',
-        replace: 'if (wanted.size > 0) continue;',
+        find: 'if ([...this.#wanted].some((wanted) => wanted.digest === digest)) return;',
+        replace: 'if (this.#wanted.size > 0) return;',
       },
     ],
   },
@@ -946,7 +946,11 @@ const WORKER: readonly Mutant[] = [
     id: 'disk-cache-unshared',
     description: 'One owner can evict all idle files of the disk cache.',
     edits: [
-      { file: 'src/worker/circuits/disk-cache.ts', find: 'this.touch(files, owner);', replace: 'this.touch(files);' },
+      {
+        file: 'src/worker/circuits/disk-cache.ts',
+        find: 'this.touch(reservation.files, owner);',
+        replace: 'this.touch(reservation.files);',
+      },
     ],
   },
   {
