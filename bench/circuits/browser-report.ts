@@ -12,7 +12,7 @@ import {
   type Result,
   type Row,
 } from '../harness/report.ts';
-import { median, ratioOf, significant, sum, timingOf } from '../harness/statistics.ts';
+import { median, ratioOf, roundsOf, significant, sum, timingOf } from '../harness/statistics.ts';
 import type { BROWSER_MEASURES } from '../options.ts';
 
 type Measure = (typeof BROWSER_MEASURES)[number];
@@ -55,13 +55,13 @@ const NOTES: Readonly<Record<Measure, string>> = {
 /** Returns a row for each prover that has samples. `summarize` also gets the samples of the other prover, if any. */
 function rowsOf(
   samples: readonly BrowserSample[],
-  summarize: (own: BrowserSample[], baseline: boolean, other: BrowserSample[]) => Row['figures'],
+  summarize: (own: BrowserSample[], baseline: boolean, other: BrowserSample[]) => Pick<Row, 'figures' | 'rounds'>,
 ): Row[] {
   return (['zkraft', 'snarkjs'] as const).flatMap((prover) => {
     const own = samples.filter((sample) => sample.prover === prover);
     const other = samples.filter((sample) => sample.prover !== prover);
     const baseline = prover === 'snarkjs';
-    return own[0] ? [{ name: own[0].name, baseline, figures: summarize(own, baseline, other) }] : [];
+    return own[0] ? [{ name: own[0].name, baseline, ...summarize(own, baseline, other) }] : [];
   });
 }
 
@@ -70,9 +70,12 @@ function timeRows(measure: keyof typeof TIMES, samples: readonly BrowserSample[]
   return rowsOf(
     samples.filter(({ kind }) => kind === TIMES[measure].kind),
     (own, baseline, other) => ({
-      ...timingOf(own.map(timeOf), baseline && other.length > 0 ? other.map(timeOf) : undefined),
-      threads: own[0]?.threads,
-      runs: own.length,
+      figures: {
+        ...timingOf(own.map(timeOf), baseline && other.length > 0 ? other.map(timeOf) : undefined),
+        threads: own[0]?.threads,
+        runs: own.length,
+      },
+      rounds: roundsOf(own.map(timeOf)),
     }),
   );
 }
@@ -94,13 +97,14 @@ function costRows(samples: readonly BrowserSample[]): Row[] {
     const timed = own.filter(({ kind }) => kind !== 'memory');
     const counts = timed.flatMap(({ longTasks }) => longTasks ?? []);
     const memoryRatio = baseline ? undefined : memoryRatioOf(own, other);
-    return {
+    const figures = {
       code_kb: significant(Math.max(...own.map(({ codeBytes }) => codeBytes)) / 1000, 4),
       longest_stall_ms: medianOf(timed.filter(({ kind }) => kind === timed[0]?.kind).map(({ stallMs }) => stallMs)),
       long_tasks: counts.length > 0 ? sum(counts) : undefined,
       added_memory_mb: medianOf(own.map(({ addedMb }) => addedMb)),
       ...(memoryRatio && figuresOf('memory_ratio', memoryRatio)),
     };
+    return { figures };
   });
 }
 

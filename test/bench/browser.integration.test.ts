@@ -52,6 +52,10 @@ it('the report of browsers takes each figure from its own kind of run, and gives
       ['snarkjs', true, 1000, 1500],
     ],
   );
+  assert.deepEqual(
+    results[1]?.rows[1]?.rounds?.map(({ wall_ms }) => Math.round(wall_ms)),
+    [909, 1000, 1100],
+  );
   const { code_kb, longest_stall_ms, long_tasks, added_memory_mb } = results.at(-1)?.rows[0]?.figures ?? {};
   assert.deepEqual([code_kb, longest_stall_ms, long_tasks, added_memory_mb], [300, 50, 6, 110]);
 });

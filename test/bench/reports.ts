@@ -6,18 +6,25 @@ import { promisify } from 'node:util';
 import type { Figures, Report, Row } from '../../bench/harness/report.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { zkraft } from '../support/cli.ts';
+import { assertConforms } from './report-schema.ts';
+
+function reportOf(json: string): Report {
+  const report = JSON.parse(json);
+  assertConforms(report);
+  return report;
+}
 
 export async function benchReport(...args: string[]): Promise<Report> {
   const run = await zkraft(['bench', ...args, '--json']);
   assert.equal(run.code, 0, run.stdout + run.stderr);
   assert.equal(run.stderr, '');
-  return JSON.parse(run.stdout);
+  return reportOf(run.stdout);
 }
 
 /** Runs `npm run bench:internal`. If it fails, the error has its exit `code` and its `stdout`. */
 export async function internalReport(...args: string[]): Promise<Report> {
   const script = join(PACKAGE_ROOT, 'dist/scripts/bench-internal.js');
-  return JSON.parse((await promisify(execFile)(process.execPath, [script, ...args, '--json'])).stdout);
+  return reportOf((await promisify(execFile)(process.execPath, [script, ...args, '--json'])).stdout);
 }
 
 /** Returns the rows of the first result whose title matches. */
