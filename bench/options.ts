@@ -133,7 +133,7 @@ export const OPTIONS = {
     },
     browser: {
       ...optional('Prove in these browsers instead of Node.js: chromium, firefox, webkit', names(BROWSER_NAMES)),
-      conflicts: ['rapidsnark', 'node', 'kernel', 'baseline-zkey', 'baseline-wasm', 'fail-if-slower'],
+      conflicts: ['rapidsnark', 'node', 'kernel', 'baseline-zkey', 'baseline-wasm', 'baseline-input', 'fail-if-slower'],
     },
     measures: optional(
       'What to time: task (a witness and its proof, with the key loaded), first (a whole command) and witness. In browsers: later (proofs after the first), first, warmed (the first after prover.warm) and memory [default: task,first, or later,first in browsers]',

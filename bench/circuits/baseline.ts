@@ -1,5 +1,13 @@
 /** Compares a circuit with an earlier version that took its turns in the same rounds. */
-import { circuitChanges, gateAlpha, gateOf, LOOKS, type Slowdown, slowdownAnswers } from '../compare/gate.ts';
+import {
+  circuitChanges,
+  gateAlpha,
+  gateOf,
+  LOOKS,
+  type Slowdown,
+  slowdownAnswers,
+  slowdownTable,
+} from '../compare/gate.ts';
 import type { CircuitIdentity, Findings } from '../harness/report.ts';
 import { ALPHA, ratioOf } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
@@ -24,15 +32,19 @@ function judge(samples: readonly CircuitSample[], measures: readonly Measure[], 
   return { slowdowns, gate, alpha };
 }
 
-/** Returns whether a gate may stop after this many rounds. */
-export const isDecided = (
+/** Returns whether a gate may stop after this many rounds: it has decided, or lacks the time that it judges by. */
+export function isDecided(
   samples: readonly CircuitSample[],
   rounds: number,
   measures: readonly Measure[],
   options: GateOptions,
-): boolean => LOOKS.includes(rounds) && judge(samples, measures, options).gate?.verdict !== 'undecided';
+): boolean {
+  if (!LOOKS.includes(rounds)) return false;
+  const { slowdowns, gate } = judge(samples, measures, options);
+  return gate?.verdict !== 'undecided' || slowdowns.some(({ by }) => by !== options.by);
+}
 
-/** Puts the comparison of the two versions before the other answers of `findings`. */
+/** Puts the comparison of the two versions before the other answers and tables of `findings`. */
 export function withBaseline(
   findings: Findings,
   [before, after]: readonly [CircuitIdentity, CircuitIdentity],
@@ -44,8 +56,9 @@ export function withBaseline(
   const peakOf = (prover: ProverName): number =>
     Math.max(...samples.map((sample) => (sample.prover === prover && sample.peakRssMb) || 0));
   const remedy = options.runs === undefined ? 'raise --time-limit, or use a quieter machine' : 'omit --runs';
-  const confidence = (100 * (1 - alpha)).toFixed(1);
-  const note = `The gate's intervals have ${confidence}% confidence each, so that all its looks and measures together have 95%.`;
+  const table = slowdownTable(slowdowns, { confidence_percent: Number((100 * (1 - alpha)).toFixed(1)) });
+  const note =
+    "The gate's intervals are wider than usual, so that all its looks and measures together have 95% confidence.";
   return {
     ...findings,
     circuits: [after, { ...before, baseline: true }],
@@ -55,6 +68,7 @@ export function withBaseline(
       ...circuitChanges({ ...before, peakRssMb: peakOf('baseline') }, { ...after, peakRssMb: peakOf('zkraft') }),
       ...findings.answers,
     ],
+    results: [table, ...findings.results],
     notes: alpha < ALPHA ? [note, ...findings.notes] : findings.notes,
   };
 }

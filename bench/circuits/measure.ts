@@ -98,10 +98,14 @@ export async function measureCircuit(
       title: `${MEASURES[command.measure].title} of ${command.prover}`,
       take: async () => [{ ...command, ...(await call()) }],
     })),
-    ...WARM_MEASURES.filter((measure) => measures.includes(measure)).map((measure) => ({
-      title: `each ${MEASURES[measure].title}`,
-      take: () => sampleWarm(measure, versions, options, context.signal),
-    })),
+    ...WARM_MEASURES.filter((measure) => measures.includes(measure)).map((measure) => {
+      const sides = warmSides(measure, versions, options);
+      return {
+        title: `each ${MEASURES[measure].title}`,
+        // The order alternates, so that no side is always the first.
+        take: () => sampleWarm(measure, sides, options, context.signal).finally(() => sides.reverse()),
+      };
+    }),
   ];
   const isEnough = (values: readonly CircuitSample[][][]): boolean =>
     isDecided(values.flat(2), values[0]?.length ?? 0, measures, options);
@@ -190,8 +194,10 @@ function commandsOf(versions: Versions, options: CircuitsOptions, context: Measu
 
 const WARM_MEASURES = ['witness', 'task'] as const;
 
-/** Returns the sides of a warm measure, each with the contender that its process runs. */
-function warmSides(measure: Measure, versions: Versions, options: CircuitsOptions): (Side & { contender: string })[] {
+/** A side of a warm measure, with the contender that its process runs. */
+type WarmSide = Side & { readonly contender: string };
+
+function warmSides(measure: Measure, versions: Versions, options: CircuitsOptions): WarmSide[] {
   const other = (prover: ProverName): Side => ({ prover, paths: versions.current, kernel: 'auto' });
   if (measure === 'witness') {
     const sides = [...ourSides(versions, []), other('original calculator')];
@@ -206,14 +212,14 @@ function warmSides(measure: Measure, versions: Versions, options: CircuitsOption
 /** Starts a process for each prover, lets them take samples in turn, and returns the summary of each process. */
 async function sampleWarm(
   measure: Measure,
-  versions: Versions,
+  order: readonly WarmSide[],
   options: CircuitsOptions,
   signal: AbortSignal,
 ): Promise<CircuitSample[]> {
   const { node = process.execPath, threads = allCores() } = options;
   const sides: { prover: ProverName; running: RunningContender; taken: Sample[] }[] = [];
   try {
-    for (const { prover, paths, contender, kernel } of warmSides(measure, versions, options)) {
+    for (const { prover, paths, contender, kernel } of order) {
       // `warmUp` below replaces the contender's own warm-up.
       const request = { contender, params: { ...paths, prover }, threads, kernel, circuitDir: '', warmUp: 0 };
       const side = { prover, running: await startContender(request, node, signal), taken: [] as Sample[] };

@@ -2,17 +2,20 @@
  * The answers of a comparison of two versions, and the gate of `--fail-if-slower`.
  *
  * A gate that looks at its interval repeatedly, and stops when it can decide, would be wrong more often than the interval
- * says. It therefore looks only after a few planned rounds, and divides its 5% chance of error among those looks and the
- * measures (Bonferroni).
+ * says. A gate with a baseline therefore looks only after a few planned rounds, and divides its 5% chance of error among
+ * those looks and the measures (Bonferroni). Saved reports are compared once, with an interval of 95% for each measure.
  */
 import { formatBytes } from '../../src/common/index.ts';
 import {
   type Answer,
   type CircuitIdentity,
   type Estimate,
+  figuresOf,
   formatEstimate,
   formatNumber,
   type Gate,
+  type Params,
+  type Result,
 } from '../harness/report.ts';
 import { ALPHA, inverseOf } from '../harness/statistics.ts';
 
@@ -34,13 +37,13 @@ export const gateAlpha = (measures: number, isRepeated: boolean): number =>
 
 const CLOCK_NAMES: Readonly<Record<Clock, string>> = { cpu: 'CPU time', wall: 'elapsed time' };
 
-/** Passes only if every measure has the time `by`, and its whole interval is below the threshold. */
-export function gateOf(slowdowns: readonly Slowdown[], thresholdPercent: number, by: Clock): Gate {
+/** Passes only if nothing is missing, and every measure has an interval of the time `by` wholly below the threshold. */
+export function gateOf(slowdowns: readonly Slowdown[], thresholdPercent: number, by: Clock, isComplete = true): Gate {
   const limit = 1 + thresholdPercent / 100;
   const intervals = slowdowns.map((slowdown): Partial<Estimate> => (slowdown.by === by ? slowdown.ratio : {}));
   let verdict: Gate['verdict'] = 'undecided';
   if (intervals.some(({ low = 0 }) => low > limit)) verdict = 'failed';
-  else if (intervals.length > 0 && intervals.every(({ high = limit }) => high < limit)) verdict = 'passed';
+  else if (isComplete && intervals.every(({ high = limit }) => high < limit)) verdict = 'passed';
   return { threshold_percent: thresholdPercent, by, verdict };
 }
 
@@ -66,6 +69,12 @@ export function slowdownAnswers(slowdowns: readonly Slowdown[], gate: Gate | und
   }[gate.verdict];
   return [{ subject: 'gate', figure }, ...lines];
 }
+
+export const slowdownTable = (slowdowns: readonly Slowdown[], params: Params = {}): Result => ({
+  title: 'new time over old',
+  params,
+  rows: slowdowns.map(({ subject, ratio }) => ({ name: subject, figures: figuresOf('time_ratio', ratio) })),
+});
 
 /** What a report says about a circuit. Those of 1.0.0-rc.4 have no digests. */
 export type KnownCircuit = Partial<CircuitIdentity> & {

@@ -1,6 +1,6 @@
 /**
  * `zkraft bench compare`: divides each figure of one saved report by that of another. Tables are matched by their titles,
- * rows by their names and figures by their keys, apart from the names of releases, kernels and a single circuit.
+ * rows by their names and figures by their keys, apart from releases, kernels, threads and the name of a single circuit.
  */
 import { basename } from 'node:path';
 import { messageOf, readJsonFile, VERSION, ZkraftError } from '../../src/common/index.ts';
@@ -19,7 +19,15 @@ import {
 } from '../harness/report.ts';
 import { estimateOf, independentRatio, inverseOf } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
-import { type Clock, circuitChanges, gateOf, type KnownCircuit, type Slowdown, slowdownAnswers } from './gate.ts';
+import {
+  type Clock,
+  circuitChanges,
+  gateOf,
+  type KnownCircuit,
+  type Slowdown,
+  slowdownAnswers,
+  slowdownTable,
+} from './gate.ts';
 import { schemaErrors } from './json-schema.ts';
 import { LATER_FIELDS, REPORT_SCHEMA } from './report-schema.ts';
 
@@ -29,7 +37,7 @@ const PAIRED_RUN = 'zkraft bench circuits --baseline-zkey FILE --baseline-wasm F
 const SEPARATE_RUNS = `separate runs often differ by more than these intervals, even on one machine. For a gate, measure both versions in one run: ${PAIRED_RUN}`;
 const SAVE_REPORT = 'save a report with zkraft bench NAME --out FILE';
 const METHOD =
-  'Each ratio is the new figure divided by the old one. Its interval combines those of the two runs, and does not cover a change of the machine between them.';
+  'Each ratio is the new figure divided by the old one. Its interval combines those of the two runs without pairing them, and does not cover a change of the machine between them.';
 
 /** Reads a report. Throws `file_invalid` if it is none, or if its format is too old or too new. */
 export function readReport(path: string): Report {
@@ -68,16 +76,18 @@ export function compareReports(reports: Pair<Report>, paths: Pair<string>, optio
     throw new ZkraftError('usage', message, { remedy: 'compare two runs of one benchmark, with the same measures' });
   }
   const slowdowns = tables.flatMap(({ title, rows }) => {
-    const timed = rows.filter(([, row]) => !row.baseline && isTimed(row));
+    const timed = rows.filter(([, row]) => isJudged(row));
     return timed.flatMap((pair) =>
       slowdownOf(timed.length > 1 ? `${title}, ${withoutRelease(pair[1])}` : title, pair, by),
     );
   });
-  const gate = thresholdPercent === undefined ? undefined : gateOf(slowdowns, thresholdPercent, by);
-  const summaryRows = slowdowns.map(({ subject, ratio }) => ({
-    name: subject,
-    figures: figuresOf('time_ratio', ratio),
-  }));
+  const missing = missingRows(before, tables);
+  const failures = after.failures?.map((failure) => `the run of ${paths[1]} failed: ${failure}`) ?? [];
+  const isComplete = slowdowns.length > 0 && missing.length + failures.length === 0;
+  const gate = thresholdPercent === undefined ? undefined : gateOf(slowdowns, thresholdPercent, by, isComplete);
+  const remedy = isComplete
+    ? `measure both versions in one run with ${PAIRED_RUN}`
+    : 'the new report needs every time of the old one, so run the benchmark to its end with the same flags';
   const ratioTables = tables.map(({ title, rows }) => ({
     title: `ratios for ${title}`,
     params: {},
@@ -95,17 +105,19 @@ export function compareReports(reports: Pair<Report>, paths: Pair<string>, optio
     simulated: after.simulated ?? before.simulated,
     gate,
     answers: [
-      ...slowdownAnswers(slowdowns, gate, `measure both versions in one run with ${PAIRED_RUN}`),
+      ...slowdownAnswers(slowdowns, gate, remedy),
       ...circuits.flatMap(([old, now]) => circuitChanges(old, now, circuits.length > 1 ? ` of ${now.name}` : '')),
       describeRun('before', before, paths[0]),
       describeRun('after', after, paths[1]),
     ],
-    results: [
-      ...(slowdowns.length > 0 ? [{ title: 'new time over old', params: {}, rows: summaryRows }] : []),
-      ...ratioTables,
-    ],
+    results: [...(slowdowns.length > 0 ? [slowdownTable(slowdowns)] : []), ...ratioTables],
     notes: [METHOD],
-    warnings: [...differencesOf(reports, tables), SEPARATE_RUNS],
+    warnings: [
+      ...(missing.length > 0 ? [`${paths[1]} lacks ${missing.join('; ')}.`] : []),
+      ...differencesOf(reports, tables),
+      SEPARATE_RUNS,
+    ],
+    failures,
   };
 }
 
@@ -175,7 +187,8 @@ function pairTables([before, after]: Pair<Report>, circuits: readonly Pair<Known
     const at = `${title} `.lastIndexOf(` ${circuit} `);
     return index < 0 || at < 0 ? title : `${title.slice(0, at)} #${index}${title.slice(at + ` ${circuit}`.length)}`;
   };
-  return pairByName([tablesOf(before), tablesOf(after)], neutralTitle)
+  const withoutConditions = (result: Result): string => neutralTitle(result).replace(/ \d+( threads?|(\.\d+)+)/g, '');
+  return pairByName([tablesOf(before), tablesOf(after)], neutralTitle, withoutConditions)
     .map((results) => {
       const rows = pairByName([results[0].rows, results[1].rows], withoutRelease, withoutKernel);
       return { title: results[1].title, results, rows };
@@ -192,9 +205,17 @@ function timeOf({ figures, rounds = [] }: Row, by: Clock): Estimate | undefined 
   return estimateIn(figures, 'wall_ms') ?? estimateIn(figures, 'p95_ms') ?? (rate && inverseOf(rate));
 }
 
-/** Excludes the rows that only show one sample of another row. */
-const isTimed = (row: Row): boolean =>
-  row.rounds !== undefined || row.figures.p95_ms !== undefined || timeOf(row, 'wall')?.high !== undefined;
+/** Excludes the other provers, and the rows that only show one sample of another row. */
+const isJudged = (row: Row): boolean =>
+  !row.baseline && (row.rounds ?? row.figures.p95_ms ?? timeOf(row, 'wall')?.high) !== undefined;
+
+/** Names the times of the old report that the new one lacks, as it does after an interrupted run. */
+function missingRows(before: Report, tables: readonly Table[]): string[] {
+  const paired = new Set(tables.flatMap(({ rows }) => rows.map(([old]) => old)));
+  return tablesOf(before).flatMap(({ title, rows }) =>
+    rows.filter((row) => isJudged(row) && !paired.has(row)).map(({ name }) => `${title}, ${name}`),
+  );
+}
 
 /** Compares the elapsed times if a row lacks the time `preferred`. */
 function slowdownOf(subject: string, [before, after]: Pair<Row>, preferred: Clock): Slowdown[] {
@@ -206,7 +227,7 @@ function slowdownOf(subject: string, [before, after]: Pair<Row>, preferred: Cloc
 }
 
 function ratiosOf(before: Figures, after: Figures): Figures {
-  const keys = Object.keys(after).filter((key) => !/_(low|high)$/.test(key));
+  const keys = Object.keys(after).filter((key) => !/_(low|high)$|ratio|speedup|^runs$/.test(key));
   const ratios = keys.map((key) => {
     const [old, now] = [estimateIn(before, key), estimateIn(after, key)];
     return old?.value && now?.value ? figuresOf(`${key}_ratio`, independentRatio(now, old)) : {};
@@ -237,8 +258,8 @@ function differencesOf(reports: Pair<Report>, tables: readonly Table[]): string[
     for (const pair of rows) check('the provers', pair.map(withoutRelease));
   }
   const paired = new Set(tables.flatMap(({ results }) => results));
-  const alone = reports.flatMap(tablesOf).filter((result) => !paired.has(result));
-  if (alone.length > 0) differences.add(`only one report has: ${alone.map(({ title }) => title).join('; ')}.`);
-  for (const failure of reports.flatMap(({ failures = [] }) => failures)) differences.add(`a run failed: ${failure}`);
+  const added = tablesOf(reports[1]).filter((result) => !paired.has(result));
+  if (added.length > 0) differences.add(`only the new report has ${added.map(({ title }) => title).join('; ')}.`);
+  for (const failure of reports[0].failures ?? []) differences.add(`the old run failed: ${failure}`);
   return [...differences];
 }

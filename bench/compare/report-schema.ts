@@ -28,7 +28,7 @@ const row = objectOf(
       type: 'object',
       additionalProperties: { type: ['number', 'null'] },
       description:
-        'Measured values. A key ends with its unit: _ms, _mb (MiB), _kb, _bytes, _percent or _per_s. KEY_low and KEY_high are the bounds of the 95% confidence interval of KEY',
+        'Measured values. A key ends with its unit: _ms, _mb (MiB), _kb, _bytes, _percent or _per_s. KEY_low and KEY_high are the bounds of the confidence interval of KEY, at 95% unless the table has the parameter confidence_percent',
     },
   },
   {
@@ -49,7 +49,9 @@ const circuit = objectOf(
   },
   {
     wasm_sha256: digest('the unpacked witness calculator'),
-    input_sha256: digest('the file with the input. Absent if the benchmark generated its inputs'),
+    input_sha256: digest(
+      'the file with the input. Absent if the benchmark generated its inputs, and in a report about a GPU',
+    ),
     baseline: flag('True for the earlier version in a comparison'),
   },
 );

@@ -16,7 +16,8 @@ import {
 import { explanationsOf } from './terms.ts';
 
 /** Keeps a text on one line, and escapes the characters that can begin markup, a link, a mention or a formula. */
-const escaped = (text: string): string => text.replace(/\s+/g, ' ').replace(/[\\`*_~[\]<>|&@#$]|:(?=[/a-z])/g, '\\$&');
+const escaped = (text: string): string =>
+  text.replace(/\s+/g, ' ').replace(/[\\`*_~[\]<>|&@#$]|:(?=[/a-z])|(?<=www)\./g, '\\$&');
 
 const tableRow = (cells: readonly string[]): string => `| ${cells.map(escaped).join(' | ')} |`;
 

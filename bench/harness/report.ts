@@ -1,4 +1,4 @@
-/** The report of every benchmark, which is also the JSON output, and the formatting that its two renderers share. */
+/** The report of every benchmark, which is also the JSON output, and the formatting that its renderers share. */
 import { formatBytes, plural } from '../../src/common/core/index.ts';
 
 /** Version of the JSON format, whose schema is in bench/compare/report-schema.ts. Within a version, fields are only added. */
@@ -208,7 +208,8 @@ export function formatEstimate(key: string, { value, low, high }: Estimate): str
       : formatFigure(key, value);
   const [size, unit] = key.endsWith('_ms') ? timeUnitOf(Math.min(high, 2 * value)) : [1, undefined];
   const placeOf = (number: number): number => Math.floor(Math.log10(number / size));
-  const lastPlace = Math.max(placeOf(value - low), placeOf(value) - 2);
+  // A slowdown is read against a threshold in percent.
+  const lastPlace = key === 'time_ratio' ? -2 : Math.max(placeOf(value - low), placeOf(value) - 2);
   const rounded = (number: number, round: (steps: number) => number): string => {
     // A number keeps its first digit, even in a very wide interval.
     let place = Math.min(lastPlace, placeOf(number));

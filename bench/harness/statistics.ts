@@ -10,7 +10,7 @@
 import { invariant } from '../../src/common/core/index.ts';
 import { type Estimate, figuresOf, formatEstimate, type Round } from './report.ts';
 
-export const METHOD = "In parentheses: 95% confidence intervals of geometric means (Student's t, paired for ratios).";
+export const METHOD = "In parentheses: confidence intervals of geometric means (Student's t), at 95% unless stated.";
 
 export interface Sample {
   /** Elapsed time per operation. */

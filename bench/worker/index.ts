@@ -61,7 +61,8 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     const shown = (texts: Iterable<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
     return {
       ...found,
-      circuits: identities,
+      // Users are asked to publish a report about a GPU, and a digest would confirm a guess of their input.
+      circuits: gpu ? identities.map(({ input_sha256, ...identity }) => identity) : identities,
       answers: native.whyNot ? [...found.answers, { subject: 'native kernels', figure: native.whyNot }] : found.answers,
       gpu,
       notes: [...found.notes, ...plan.notes],

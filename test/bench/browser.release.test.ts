@@ -147,7 +147,7 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
       'Browser: Mozilla.*',
       String.raw`Cores: \d+`,
       String.raw`Circuit: 1 constraint, 3 wires, key of [\d.]+ KiB\.`,
-      "Rounds: 2. In parentheses: 95% .*Student's t.*",
+      "Rounds: 2. In parentheses: .*Student's t.*95%.*",
       String.raw`zkraft \(\d+ threads?, (fma|int)2 kernel\): first proof ${time}, ${ratio}; later proofs ${time}, ${ratio}`,
       String.raw`snarkjs \(\d+ threads?\): first proof ${time}; later proofs ${time}`,
     ];

@@ -15,7 +15,8 @@ import { assertConforms } from './report-schema.ts';
 const dir = temporaryDirectory('bench-compare');
 /** A report as 1.0.0-rc.5 wrote it. Never change this file. */
 const VERSION_1 = join(PACKAGE_ROOT, 'test/bench/data/report-1.json');
-const saved = (name: string): string => join(PACKAGE_ROOT, 'bench/results', `${name}.json`);
+/** Reports as earlier releases wrote them, the one of rc.3 on a slower machine. Never change these files. */
+const saved = (name: string): string => join(PACKAGE_ROOT, 'test/bench/data', `${name}.json`);
 
 const compare = (before: Report, after: Report, flags = {}): Report =>
   compareReports([before, after], ['old.json', 'new.json'], parseFlags(OPTIONS.compare, flags));
@@ -83,18 +84,41 @@ describe('comparing reports', () => {
       );
   });
 
-  it('the saved reports of rc.3 and rc.4 are read, and a gate on their CPU time does not pass', () => {
-    for (const name of ['circuits', 'worker', 'cluster']) {
-      const reports = [`xeon/${name}`, name].map((each) => readReport(saved(each))) as [Report, Report];
-      const verdicts = ['cpu', 'wall'].map((by) => compare(...reports, { 'fail-if-slower': '5', by }).gate?.verdict);
-      assert.deepEqual(verdicts, ['undecided', 'passed'], name);
-      assert.equal(
-        compare(reports[1], reports[0], { 'fail-if-slower': '5', by: 'wall' }).gate?.verdict,
-        'failed',
-        name,
-      );
+  it('a gate does not pass if the new run failed, or lacks a measure or a row', async () => {
+    const before = readReport(saved('rc4-worker'));
+    const withoutRow = before.results.map((result, i) =>
+      i === 0 ? { ...result, rows: result.rows.slice(1) } : result,
+    );
+    const codes = [];
+    for (const change of [{}, { failures: ['x'] }, { results: before.results.slice(1) }, { results: withoutRow }]) {
+      const paths = [saved('rc4-worker'), write('new.json', { ...before, ...change })];
+      const { code, stdout } = await callCli([
+        'bench',
+        'compare',
+        ...paths,
+        '--fail-if-slower=900',
+        '--by=wall',
+        '--json',
+      ]);
+      codes.push(`${code} ${JSON.parse(stdout).gate.verdict}`);
     }
-    const mixed = compare(readReport(saved('authv2')), readReport(VERSION_1));
+    assert.deepEqual(codes, ['0 passed', '1 undecided', '4 undecided', '4 undecided']);
+  });
+
+  it('the tables of machines with other numbers of threads are matched', () => {
+    const before = readReport(saved('rc4-worker'));
+    const after = JSON.parse(JSON.stringify(before).replace('with 2 threads of', 'with 8 threads of'));
+    assert.notDeepEqual(after, before);
+    assert.equal(compare(before, after, { 'fail-if-slower': '900', by: 'wall' }).gate?.verdict, 'passed');
+  });
+
+  it('the saved reports of rc.3 and rc.4 are read, and a gate on their CPU time does not pass', () => {
+    const verdictOf = (before: string, after: string, by: string) =>
+      compare(readReport(saved(before)), readReport(saved(after)), { 'fail-if-slower': '5', by }).gate?.verdict;
+    assert.equal(verdictOf('rc3-cluster', 'rc4-cluster', 'cpu'), 'undecided');
+    assert.equal(verdictOf('rc3-cluster', 'rc4-cluster', 'wall'), 'passed');
+    for (const name of ['worker', 'cluster']) assert.equal(verdictOf(`rc4-${name}`, `rc3-${name}`, 'wall'), 'failed');
+    const mixed = compare(readReport(saved('rc4-circuits')), readReport(VERSION_1));
     assert.match(answersOf(mixed)['warm task of circuit'] ?? '', /as fast, in elapsed time/);
   });
 
@@ -105,7 +129,7 @@ describe('comparing reports', () => {
       [write('damaged.json', { ...report, results: [{ title: 1 }] }), /not a benchmark report: \/results\/0/],
       [write('ancient.json', { bench: 'circuits', rows: [] }), /too old/],
       [write('future.json', { report_version: 2 }), /upgrade zkraft/],
-      [saved('worker'), /no figure in common/],
+      [saved('rc4-worker'), /no figure in common/],
       [join(dir, 'absent.json'), /absent\.json cannot be read/],
       [join(PACKAGE_ROOT, 'README.md'), /cannot be read as JSON/],
     ] as const) {
@@ -116,10 +140,10 @@ describe('comparing reports', () => {
   });
 
   it('a label stays text in Markdown and in HTML', () => {
-    const label = '<img src=x> | [a](http://b) @c\n# d';
+    const label = '<img src=x> | [a](http://b) @c\n# www.d';
     const report = { ...readReport(VERSION_1), label };
     const [heading] = reportMarkdown(report).split('\n');
-    assert.equal(heading, String.raw`### zkraft bench circuits: \<img src=x\> \| \[a\](http\://b) \@c \# d`);
+    assert.equal(heading, String.raw`### zkraft bench circuits: \<img src=x\> \| \[a\](http\://b) \@c \# www\.d`);
     for (const each of [report, compare(report, report)]) assert.ok(!reportHtml(each).includes('<img'));
   });
 });

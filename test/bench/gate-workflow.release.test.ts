@@ -67,8 +67,11 @@ it('a report identifies both versions, keeps each round, and has every field of 
     ...files('', 'build/old', 'base/zk/input.json'),
     ...files('baseline-', 'build/new', 'zk/input.json'),
   ];
-  const flags = '--measures task,first,witness --runs 2 --fail-if-slower 9000 --label undo --json'.split(' ');
-  const report: Report = JSON.parse((await zkraft(['bench', 'circuits', ...versions, ...flags], {}, dir)).stdout);
+  const flags = '--measures task,first,witness --runs 3 --fail-if-slower 9000 --label undo --json'.split(' ');
+  const { code, stdout } = await zkraft(['bench', 'circuits', ...versions, ...flags], {}, dir);
+  const report: Report = JSON.parse(stdout);
+  assert.deepEqual([code, report.gate?.verdict], [0, 'passed']);
+  assert.ok(Number(report.results[0]?.rows[0]?.figures.time_ratio) < 1);
   assertConforms(report);
   assert.deepEqual(
     report.circuits?.map((circuit) => [circuit.zkey_sha256, circuit.wasm_sha256, circuit.input_sha256]),
@@ -78,9 +81,9 @@ it('a report identifies both versions, keeps each round, and has every field of 
   );
   assert.deepEqual(
     report.results
-      .slice(1)
+      .slice(2)
       .map(({ rows }) => rows.slice(0, 2).map(({ rounds }) => rounds?.filter(({ cpu_ms }) => cpu_ms).length)),
-    Array(3).fill([2, 2]),
+    Array(3).fill([3, 3]),
   );
   const saved = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'test/bench/data/report-1.json'), 'utf8'));
   const fields = new Set(fieldsOf(report));

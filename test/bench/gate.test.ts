@@ -60,8 +60,8 @@ it('a gate fails if one of its measures is slower, and does not pass if one is a
   assert.ok(shares({ task: 1, first: 1.1 }, 0.05).passed < 0.025);
 });
 
-it('a gate on CPU time does not pass on elapsed times', () => {
-  assert.equal(runGate(new SeededRandom(1), { task: 1 }, 0.001, false).verdict, 'undecided');
+it('a gate on CPU time does not pass on elapsed times, and stops at its first look', () => {
+  assert.deepEqual(runGate(new SeededRandom(1), { task: 1 }, 0.001, false), { rounds: 4, verdict: 'undecided' });
 });
 
 it('rounds that end by a condition can be more than the usual ten', async () => {

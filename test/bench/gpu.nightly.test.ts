@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { before, describe } from 'node:test';
 import { pathsIn } from '../../bench/circuits/files.ts';
 import type { Report } from '../../bench/index.ts';
+import { sha256Hex } from '../../src/common/index.ts';
 import { readBudget } from '../../src/worker/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
@@ -47,7 +48,7 @@ async function bench({ env }: GpuAdapter, fault = '') {
   );
   const [, path] = /attach to an issue: (.*)/.exec(run.stderr) ?? assert.fail(run.stderr);
   const text = readFileSync(`${path}`, 'utf8');
-  for (const secret of [directory, SECRET]) assert.ok(!text.includes(secret), text);
+  for (const secret of [directory, SECRET, sha256Hex(readFileSync(input))]) assert.ok(!text.includes(secret), text);
   const report: Report = JSON.parse(text);
   return { ...run, report, rows: rowsOf(report, /worker/) };
 }

@@ -40,7 +40,7 @@ it('the text begins with the answer, and has only the first table unless the det
     '  other                   1.2 s           12.3%      102 MiB',
     '',
     'CPU, 2 cores, 8 GiB, linux-x64, Node 20.0.0',
-    "In parentheses: 95% confidence intervals of geometric means (Student's t, paired for ratios).",
+    "In parentheses: confidence intervals of geometric means (Student's t), at 95% unless stated.",
     'Add --details for every table and its terms, or --html FILE for a report with a chart.',
   ]);
   assert.match(reportLines(whole, true).join('\n'), /Another table.*2001-02-03 04:05 UTC.*A note.\nPeak memory: /s);
