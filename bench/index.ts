@@ -31,7 +31,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   }),
   benchmark({
     name: 'cluster',
-    summary: 'How many proofs does a network make, and what do a million cost in time and storage?',
+    summary: 'How many proofs does a network make, at which latency, and what do a million cost?',
     options: OPTIONS.cluster,
     load: async () => (await import('./cluster/index.ts')).cluster,
   }),

@@ -10,12 +10,14 @@ import {
 import {
   ascending,
   count,
+  durationMs,
   existingFile,
   list,
   names,
   oneOf,
   option,
   optional,
+  rates,
   text,
   usage,
   type ValuesOf,
@@ -184,9 +186,22 @@ export const OPTIONS = {
     },
     circuit: optional('With --url: ID of the circuit [default: the Merkle circuit nearest to depth 20]', text),
     ...ownCircuit('JSON array of two or more different inputs, for --zkey or --circuit'),
+    template: {
+      ...optional("With --circuit: a job's template, in place of --input", existingFile),
+      conflicts: ['input'],
+    },
+    rows: optional("The job's rows, for --template", existingFile),
+    rate: { ...optional('Measure the latency at these tasks per second, such as 0.5,20', rates), conflicts: ['runs'] },
+    p95: {
+      ...optional('Find the highest rate with this latency, such as 2s, and the workers for --rate', durationMs),
+      conflicts: ['runs'],
+    },
     threads: optional("Threads of the local cluster's worker [default: a worker's default]", count(THREADS_MAX)),
     runs: rounds,
-    seconds: option('Seconds of proving in each round, for each kind of task', 6, count(600)),
+    seconds: optional(
+      'Seconds of each turn [default: 6], or of each rate [default: about 20, or more for a low rate]',
+      count(3_600),
+    ),
   },
 };
 

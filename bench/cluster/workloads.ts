@@ -1,8 +1,16 @@
-/** The tasks that `bench cluster` submits: leaves of a stored tree, or the inputs of the user's circuit. */
+/** The tasks that `bench cluster` submits: leaves of a stored tree, or the inputs or rows of the user's circuit. */
 import { randomInt, randomUUID } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { CircuitInput, Client, SubmittedTask } from '../../src/client/index.ts';
-import { plural, readJsonFile } from '../../src/common/index.ts';
+import { batchOf, checkTemplateRows } from '../../src/client/job/job.ts';
+import {
+  type CircuitInput,
+  type Client,
+  readTemplate,
+  type SubmitOptions,
+  type SubmittedTask,
+} from '../../src/client/node.ts';
+import { plural, readJsonFile, sha256Hex } from '../../src/common/index.ts';
 import { element } from '../circuits/fixtures.ts';
 import { type BenchContext, CleanUpError } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
@@ -12,13 +20,16 @@ export interface Workload {
   readonly name: string;
   /** Most tasks in one batch. */
   readonly batchMax: number;
-  submitTask(signal: AbortSignal): Promise<SubmittedTask>;
+  /** Chooses the next task, and returns the function that submits it. */
+  nextTask(): (user: Client, options: SubmitOptions) => Promise<SubmittedTask>;
   submitBatch(size: number, signal: AbortSignal): Promise<SubmittedTask>;
 }
 
 /** What a run proves. */
 export interface Subject {
   readonly circuit: string;
+  /** Undefined if the benchmark generates the inputs. */
+  readonly inputDigest?: string;
   /** The sizes on which the rate depends. */
   readonly facts?: Params;
   /** The slowest workload comes first. */
@@ -29,6 +40,8 @@ export interface Subject {
 /** The limits of a job's batches. */
 const BATCH = { tasks: 500, bytes: 512 * 1024 };
 const LEAVES_MAX = 2 ** 16;
+/** Number of a file's rows that a run holds in memory. */
+const ROWS_MAX = 5_000;
 const CREATE_MS_MAX = 10_000;
 const DELETE_MS_MAX = 20_000;
 const COMMON_FIELDS = { fresh: true, metadata: { source: 'bench' } };
@@ -73,7 +86,10 @@ export async function withTree<Result>(
   const workloadOf = (name: string, draw: (size: number) => number[]): Workload => ({
     name,
     batchMax: BATCH.tasks,
-    submitTask: (signal) => client.submitMerkleTask({ ...request, ...itemOf(draw(1)[0]) }, { signal }),
+    nextTask() {
+      const task = { ...request, ...itemOf(draw(1)[0]) };
+      return (user, options) => user.submitMerkleTask(task, options);
+    },
     submitBatch: (size, signal) => client.submitMerkleBatch({ ...request, items: draw(size).map(itemOf) }, { signal }),
   });
   try {
@@ -96,30 +112,65 @@ export async function withTree<Result>(
   }
 }
 
-/** Returns the workload of a registered circuit, whose tasks take the inputs in turn. */
-export function registeredSubject(client: Client, circuit: string, inputs: readonly CircuitInput[]): Subject {
-  let tasks = 0;
-  const nextInput = () => inputs[tasks++ % inputs.length] ?? {};
-  const inputBytes = inputs.reduce((most, input) => Math.max(most, JSON.stringify(input).length), 1);
-  const request = { circuit_id: circuit, ...COMMON_FIELDS };
-  const workload: Workload = {
-    name: 'your inputs',
-    batchMax: Math.min(BATCH.tasks, Math.ceil(BATCH.bytes / inputBytes)),
-    submitTask: (signal) => client.submitProof({ ...request, input: nextInput() }, { signal }),
-    submitBatch: (size, signal) =>
-      client.submitProof({ ...request, inputs: Array.from({ length: size }, nextInput) }, { signal }),
-  };
-  const note = `The tasks took the ${plural(inputs.length, 'input')} in turn. Proofs of similar inputs share work, so the rate holds for inputs that differ as much as these.`;
-  return { circuit, workloads: [workload], note };
+/** The user's requests for a registered circuit. */
+export interface Requests {
+  /** The first one stands for the fields that all of them have. */
+  readonly items: readonly [Request, ...Request[]];
+  readonly name: string;
+  /** SHA-256 of the file of inputs, or of the template and the values of its rows. */
+  readonly digest: string;
 }
 
-/** Reads the file of `--input`. Throws `usage` if an input follows itself, because its proof would be unrealistically fast. */
-export async function readInputs(path = ''): Promise<CircuitInput[]> {
+type Request = Parameters<typeof batchOf>[1][number];
+
+/** Returns the workload of a registered circuit, whose tasks take the requests in turn. */
+export function registeredSubject(client: Client, circuit: string, { items, name, digest }: Requests): Subject {
+  let tasks = 0;
+  const next = (): Request => items[tasks++ % items.length] ?? items[0];
+  const itemBytes = items.reduce((most, item) => Math.max(most, JSON.stringify(item).length), 1);
+  const request = { circuit_id: circuit, ...COMMON_FIELDS };
+  const workload: Workload = {
+    name: `your ${name}s`,
+    batchMax: Math.min(BATCH.tasks, Math.ceil(BATCH.bytes / itemBytes)),
+    nextTask() {
+      const task = { ...request, ...next() };
+      return (user, options) => user.submitProof(task, options);
+    },
+    submitBatch: (size, signal) =>
+      client.submitProof({ ...request, ...batchOf(items[0], Array.from({ length: size }, next)) }, { signal }),
+  };
+  const note = `The tasks took ${plural(items.length, name)} in turn. Proofs of similar inputs share work, so the figures hold for inputs that differ as much as these.`;
+  return { circuit, inputDigest: digest, workloads: [workload], note };
+}
+
+/** Whether there are requests, and none follows itself, in which case its proof would be unrealistically fast. */
+const areVaried = (items: readonly Request[]): items is Requests['items'] =>
+  items.length > 0 && !items.some((item, i) => isDeepStrictEqual(item, items[(i + 1) % items.length]));
+
+/** Reads the file of `--input`. */
+export async function readInputs(path = ''): Promise<Requests> {
   const parsed = await Promise.resolve(path)
     .then(readJsonFile)
     .catch(() => undefined);
-  const inputs: CircuitInput[] = Array.isArray(parsed) ? parsed : [];
-  if (inputs.length === 0 || inputs.some((input, i) => isDeepStrictEqual(input, inputs[(i + 1) % inputs.length])))
+  const items = Array.isArray(parsed) ? parsed.map((input: CircuitInput) => ({ input })) : [];
+  if (!areVaried(items))
     throw usage('input', 'must be a file with a JSON array of two or more inputs, all different, of at most 64 MiB');
-  return inputs;
+  return { items, name: 'input', digest: sha256Hex(await readFile(path)) };
+}
+
+/**
+ * Reads the files of `--template` and `--rows`. Users do not arrive in the order of a file, whose neighbouring rows can
+ * share most of their work. The result therefore has the requests of rows from all over the file, in random order.
+ */
+export async function readRows(templatePath: string, rowsPath: string, signal: AbortSignal): Promise<Requests> {
+  const template = await readTemplate(templatePath);
+  const rows = await checkTemplateRows(template, rowsPath, new Map(), { signal });
+  const count = Math.min(rows.count, ROWS_MAX);
+  const numbers = Array.from({ length: count }, (_, i) => Math.floor((i * rows.count) / count));
+  const byText = new Map<string, Request>();
+  for await (const { item } of rows.read(numbers)) byText.set(sha256Hex(JSON.stringify(item)), item);
+  // The order of the digests is random, and the same in every run.
+  const items = [...byText].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, item]) => item);
+  if (!areVaried(items)) throw usage('rows', 'must have two or more rows that give different requests');
+  return { items, name: 'row', digest: sha256Hex(sha256Hex(await readFile(templatePath)) + rows.digest) };
 }

@@ -1,7 +1,7 @@
 /** Declares and parses the flags of a benchmark. A parser throws a coded error that names the flag. */
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { ZkraftError } from '../../src/common/index.ts';
+import { parseDurationMs, ZkraftError } from '../../src/common/index.ts';
 
 export interface Option<Value> {
   /** Help text, including the default. */
@@ -18,6 +18,8 @@ type Parser<Value> = (value: string, flag: string) => Value;
 
 /** Maximum length of an ascending list. Each of its numbers adds a step to a benchmark. */
 const STEPS_MAX = 8;
+const RATES = { min: 0.001, max: 10_000 };
+const DURATION_MS_MAX = 600 * 60_000;
 
 /** Declares a flag with a default, which is written as on the command line. */
 export const option = <Value>(
@@ -92,6 +94,22 @@ export const ascending =
     if (numbers.length <= STEPS_MAX && numbers.every((number, i) => number > (numbers[i - 1] ?? 0))) return numbers;
     throw usage(flag, `must list up to ${STEPS_MAX} integers in ascending order; received ${value}`);
   };
+
+/** Parses different rates per second, which can be fractions, and returns them in ascending order. */
+export const rates: Parser<number[]> = (value, flag) => {
+  const numbers = list((item) => (/^\d*\.?\d+$/.test(item) ? Number(item) : 0))(value, flag);
+  const areValid = numbers.every((number) => number >= RATES.min && number <= RATES.max);
+  if (areValid && numbers.length <= STEPS_MAX) return [...new Set(numbers)].sort((a, b) => a - b);
+  const allowed = `up to ${STEPS_MAX} numbers from ${RATES.min} to ${RATES.max}, such as 0.5,20`;
+  throw usage(flag, `must list ${allowed}; received ${value}`);
+};
+
+/** Parses a positive duration, such as 500ms or 2s, as milliseconds. */
+export const durationMs: Parser<number> = (value, flag) => {
+  const ms = /^\d{1,6}(ms|s|m)$/.test(value) ? parseDurationMs(value) : 0;
+  if (ms > 0 && ms <= DURATION_MS_MAX) return ms;
+  throw usage(flag, `must be a whole number with a unit, from 1ms to 600m, such as 1500ms or 2s; received ${value}`);
+};
 
 /** Returns the absolute path of a file. */
 export const existingFile: Parser<string> = (path, flag) => {

@@ -3,6 +3,7 @@
  * answers and a chart of the summary. If they do not fit, most answers follow the chart. The tables and the explanations
  * come last.
  */
+import { hasLatencies, LATENCY_CHART_STYLE, latencyChartHtml } from './latency-chart.ts';
 import {
   type Answer,
   type Caution,
@@ -124,7 +125,7 @@ function directionOf(key: string): string {
 }
 
 /** Draws the first figure of each row that has it as a bar from zero, and its interval as an error bar. */
-function chartHtml(result: Result): string {
+function barChartHtml(result: Result): string {
   const [column] = columnsOf(result);
   if (column === undefined) return '';
   const bars = result.rows.flatMap((row, i) => {
@@ -154,6 +155,8 @@ function chartHtml(result: Result): string {
 ${rows.join('\n')}
 </figure>`;
 }
+
+const chartHtml = (result: Result): string => (hasLatencies(result) ? latencyChartHtml : barChartHtml)(result);
 
 /** Renders a result as a table. On a narrow screen, the cells of a row wrap, and each shows its column's title. */
 function tableHtml(result: Result): string {
@@ -192,7 +195,7 @@ export function reportHtml(report: Report): string {
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="content-security-policy" content="default-src 'none'; style-src 'unsafe-inline'">
 <title>${html(titleOf(report))}</title>
-<style>${STYLE}</style>
+<style>${STYLE}${LATENCY_CHART_STYLE}</style>
 </head>
 <body>
 <header><h1>${html(titleOf(report))}</h1><p>${html(dateText(report))}</p></header>

@@ -25,6 +25,22 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
   [/^ready_ms$/, 'Ready: the time to start a prover, load the key and build its tables.'],
   [/_p\d\d_ms$/, 'p50, p99: the time within which 50% and 99% of the samples ended.'],
   [
+    /^p95_ms$/,
+    'P50, P95, P99: the time within which that percentage of all tasks had a proof. It is missing if too few got one.',
+  ],
+  [
+    /^refused$/,
+    'Refused, Failed, Unfinished: the tasks that the gateway had no room for, that ended with an error, and that the run stopped waiting for. No submission is repeated.',
+  ],
+  [
+    /^generator_ms$/,
+    "Generator: the benchmark's own delay in starting a task. Requests: the submission and the delivery of the proof. The other stages are the task's timings_ms.",
+  ],
+  [
+    /^estimated_workers$/,
+    'Estimated workers: the measured workers, multiplied by the ratio of the rates. That many were not measured.',
+  ],
+  [
     /^submit_p50_ms$/,
     "Submit, Assign, Total: the time from submission until the gateway's response, the assignment to a worker, and the accepted proof.",
   ],
@@ -34,12 +50,15 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
   [/^wal_bytes$/, "Tables, WAL: the growth of PostgreSQL's tables and of its write-ahead log."],
 ];
 
+const PERCENTILE_METHOD = "In parentheses: 95% confidence intervals (Student's t, from five sections of each run).";
+
 /** Names the statistical method, if the report has an interval. statistics.ts describes it. */
 export function methodOf({ results }: Findings): string[] {
   const hasInterval = results.some(({ rows }) =>
     rows.some(({ figures }) => Object.keys(figures).some((key) => figures[`${key}_low`] !== undefined)),
   );
-  return hasInterval ? [METHOD] : [];
+  const hasPercentiles = results.some(({ rows }) => rows.some(({ figures }) => 'p95_ms' in figures));
+  return hasInterval ? [hasPercentiles ? PERCENTILE_METHOD : METHOD] : [];
 }
 
 /** Returns the method and the notes of a report, followed by the explanations of its terms. */

@@ -31,5 +31,6 @@ export function createClientWith(options: ClientOptions, files: FileAccess): Cli
     ...createNotificationClient(transport),
     ...createOwnerClient(transport),
     ...createAdminClient(transport),
+    fork: () => createClientWith(options, files),
   };
 }

@@ -979,4 +979,7 @@ export interface Client
     CircuitClient,
     MonitoringClient,
     NotificationClient,
-    OwnerClient {}
+    OwnerClient {
+  /** @internal Returns a client with the same options and connections, whose requests do not queue behind this one's. */
+  fork(): Client;
+}

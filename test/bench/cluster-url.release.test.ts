@@ -10,7 +10,7 @@ import { OPTIONS } from '../../bench/options.ts';
 import type { Client, Scope } from '../../src/client/node.ts';
 import { devNetwork } from '../cli/dev-network.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
-import { valuesOf } from './reports.ts';
+import { assertAbove, valuesOf } from './reports.ts';
 
 const { dir, file, cli, startNetwork, stopNetwork } = devNetwork('bench-cluster');
 let client: Client;
@@ -57,6 +57,49 @@ it('a registered circuit needs no tree, and the report omits the core-hours with
   assert.match(answers[1]?.figure ?? '', /^\S+; .* need a key with the scope admin$/);
   const { proofs_per_s = 0, core_hours_per_million } = results[0]?.rows[0]?.figures ?? {};
   assert.deepEqual([proofs_per_s > 0, core_hours_per_million], [true, undefined]);
+});
+
+it('a rate is measured with real proofs, whose stages and circuit are in the report', async () => {
+  const before = (await client.usage()).proofs;
+  const report: Report = await cli('bench cluster --rate 2.5,5 --seconds 2');
+  const [latencies = [], stages = []] = report.results.map(({ rows }) => rows);
+  assert.deepEqual(valuesOf(latencies, 'tasks'), [5, 10]);
+  assertAbove(latencies, 'p99_ms', 0);
+  assertAbove(stages, 'proof_ms', 0);
+  assert.match(report.notes.join(), new RegExp(`verified all ${(await client.usage()).proofs - before} proofs`));
+  assert.equal(report.circuits?.[0]?.zkey_sha256, (await client.getCircuit('merkle-4')).files.zkey.digest);
+  await assertNoTree();
+});
+
+it("a job's template and rows give the tasks, and need no scope for trees", async (t) => {
+  const { tree_id } = await client.createTree({ depth: 4 });
+  t.after(() => client.deleteTree(tree_id));
+  await client.importLeaves(tree_id, [5n, 6n, 7n]);
+  const paths = { member: { tree_id, leaf_index: '$row.place' } };
+  const request = { paths, input: { ...BENIGN_INPUT, a: '$member.leaf' } };
+  const template = join(dir, file('template.json', JSON.stringify(request)));
+  const rows = join(dir, file('rows.csv', 'place\n0\n1\n2\n'));
+  const flags = { circuit: 'product', template, rows, runs: undefined, rate: 6 };
+  const { results, circuits } = await bench(withScopes('submit', 'read', 'cancel'), flags);
+  assertAbove(results[0]?.rows ?? [], 'p95_ms', 0);
+  assert.match(circuits?.[0]?.input_sha256 ?? '', /^[\da-f]{64}$/);
+  const { tasks } = await client.tasks({ limit: 6, include: 'result' });
+  assert.equal(new Set(tasks.map(({ public_signals }) => `${public_signals}`)).size, 3);
+  const same = join(dir, file('same.csv', 'place\n1\n1\n'));
+  await assert.rejects(bench({}, { ...flags, rows: same }), { code: 'usage', field: 'rows' });
+});
+
+it('a run that is interrupted at a rate leaves no unfinished task and no tree', async () => {
+  const abort = new AbortController();
+  let arrivals = 0;
+  const fork = (): Client => {
+    if (++arrivals === 100) abort.abort();
+    return client.fork();
+  };
+  await assert.rejects(bench({ fork }, { runs: undefined, rate: 1_000 }, abort.signal), { name: 'AbortError' });
+  for (const status of ['pending', 'assigned', 'in_progress'] as const)
+    assert.deepEqual((await client.tasks({ status })).tasks, []);
+  await assertNoTree();
 });
 
 it('a key that lacks a scope is rejected before the run', async () => {

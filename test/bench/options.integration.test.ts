@@ -15,6 +15,8 @@ it('flags are parsed as integers and comma-separated lists, and absent ones take
   const flags = { measures: 'fairness,throughput', workers: '2, 4', rate: '200' };
   const { measures, workers, rate, tasks } = parseFlags(INTERNAL_OPTIONS.cluster, flags);
   assert.deepEqual([measures, workers, rate, tasks], [['throughput', 'fairness'], [2, 4], 200, undefined]);
+  const latency = parseFlags(OPTIONS.cluster, { rate: '20,0.5,20', p95: '2s' });
+  assert.deepEqual([latency.rate, latency.p95], [[0.5, 20], 2_000]);
   assert.deepEqual(parseFlags(OPTIONS.circuits, {}).kernel, ['auto']);
   assert.deepEqual(parseFlags(OPTIONS.circuits, { kernel: 'fma2,fma2' }).kernel, ['fma2', 'fma2']);
 });
@@ -37,6 +39,10 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['circuits', 'rapidsnark', ['/no/such/file'], 'file_not_found'],
   ['worker', 'threads', ['0', '4,2', '257']],
   ['cluster', 'circuit', ['claim']],
+  ['cluster', 'rate', ['0', '-1', '1e3', '5,', 'fast', '10001', '1,2,3,4,5,6,7,8,9']],
+  ['cluster', 'p95', ['2', '0s', '1.5s', '601m']],
+  ['cluster', 'template', [process.execPath]],
+  ['cluster', 'rows', [process.execPath]],
   ['trees', 'sizes', ['25']],
   ['trees', 'depth', ['17']],
   ['trees', 'depth', ['33', '255'], 'invalid_depth'],

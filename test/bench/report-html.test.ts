@@ -56,6 +56,25 @@ it('the chart says that longer is better for a rate, and shorter for a time or a
   assert.deepEqual(keys.map(directionOf), ['longer', 'shorter', 'shorter', 'shorter', undefined]);
 });
 
+it('latencies are drawn against the rate, with the target, and without a percentile that is missing', () => {
+  const rows = [
+    { name: 'low', figures: { rate_per_s: 10, p50_ms: 100, p95_ms: 200 } },
+    { name: 'high', figures: { rate_per_s: 20, p50_ms: 200, refused: 30 } },
+  ];
+  const page = pageOf([], { results: [{ title: 'latency', params: { target_p95_ms: 200 }, rows }] });
+  const [low, high, p95, ...others] = [...page.matchAll(/<circle cx="(.+?)" cy="(.+?)"/g)].map(([, x, y]) => ({
+    x: Number(x),
+    y: Number(y),
+  }));
+  assert.ok(low && high && low.x < high.x && low.y > high.y);
+  assert.deepEqual([p95, others], [{ x: low.x, y: high.y }, []]);
+  assert.equal(Number(/class="target".*? y1="(.+?)"/.exec(page)?.[1]), high.y);
+  assert.deepEqual(
+    [...page.matchAll(/<text x="([\d.]+)"[^>]*>×/g)].map(([, x]) => Number(x)),
+    [high.x],
+  );
+});
+
 it('markup in any text of a report appears as text', () => {
   const text = '<script>';
   const page = pageOf([], {

@@ -23,7 +23,7 @@ import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from '.
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './pass.ts';
 import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './resumable-directory.ts';
 import { checkRowNumbers, numberUsesOf } from './row-numbers.ts';
-import { checkRows, type RowSource } from './rows.ts';
+import { checkRows, type RowSource, type Rows } from './rows.ts';
 import { bindTemplate, type RowRequest, type Template, TreeUse, templateColumns } from './template.ts';
 import { TreePins } from './tree-pins.ts';
 
@@ -193,11 +193,7 @@ export async function proveRows(
 ): Promise<JobSummary> {
   const { circuit_id, template } = request;
   const trees = new Map<string, TreeUse>();
-  const header = { selectors: templateColumns(template) };
-  const rows = await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), {
-    ...options,
-    header,
-  });
+  const rows = await checkTemplateRows(template, request.rows, trees, options);
   const kind: JobKind<RowRequest> = {
     rows,
     identity: [circuit_id, template],
@@ -217,19 +213,35 @@ export async function proveRows(
       }
     },
     submit(items, pins, shared, call) {
-      const paths = items.map(({ paths = {} }) =>
-        Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pins.apply(path)])),
-      );
-      const batch = {
-        inputs: items.map((item) => item.input),
-        paths: template.paths && paths,
-        expected_public_signals:
-          template.expected_public_signals && items.map((item) => item.expected_public_signals ?? []),
-      };
+      const batch = batchOf(template, items, (path) => pins.apply(path));
       return client.submitProof({ circuit_id, ...shared, ...batch }, call);
     },
   };
   return await runJob(client, kind, request, options);
+}
+
+/** Checks every row against a template, and records the stored trees that the rows select in `trees`. */
+export function checkTemplateRows(
+  template: Template,
+  source: RowSource,
+  trees: Map<string, TreeUse>,
+  options: JobOptions,
+): Promise<Rows<RowRequest>> {
+  const header = { selectors: templateColumns(template) };
+  return checkRows(source, 'rows', (table) => bindTemplate(template, table, trees), { ...options, header });
+}
+
+/** Returns the fields of a batch that proves the requests of a template's rows. `pin` can change each path. */
+export function batchOf(template: Template, items: readonly RowRequest[], pin = (path: PathSelector) => path) {
+  const paths = items.map(({ paths = {} }) =>
+    Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pin(path)])),
+  );
+  return {
+    inputs: items.map((item) => item.input),
+    paths: template.paths && paths,
+    expected_public_signals:
+      template.expected_public_signals && items.map((item) => item.expected_public_signals ?? []),
+  };
 }
 
 /**

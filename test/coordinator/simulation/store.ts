@@ -23,6 +23,8 @@ export interface SimulatedTask {
   written?: TaskProjection;
   /** Time from the submission to the end of the task. */
   latencyMs?: number;
+  /** Called when the end of the task is written. */
+  onEnded?: () => void;
 }
 
 const QUERY_MS = 2;
@@ -187,6 +189,7 @@ export class SimulatedStore implements SchedulingStore {
       task.latencyMs = completedAtMs - task.row.createdAt.getTime();
       this.unfinished.delete(task);
       this.#cancelling.delete(task.row.id);
+      task.onEnded?.();
     }
   }
 

@@ -31,6 +31,8 @@ export interface WorkerSpec {
   /** Factor by which the worker is slower than a circuit's cost says. */
   readonly slowdown?: number;
   readonly memoryBytes?: number;
+  /** Most tasks in one assignment. */
+  readonly chunkMax?: number;
   readonly backend?: 'wasm' | 'command';
   readonly invitation?: string;
   /** The limits of the invitation. */
@@ -96,6 +98,7 @@ export class SimulatedWorker {
   readonly assignments: { readonly atMs: number; readonly owner: string; readonly tasks: number }[] = [];
   readonly #network: Network;
   readonly #memoryBytes: number;
+  readonly #chunkMax: number;
   readonly #backend: string;
   readonly #metadata = new Metadata();
   readonly #runs = new Set<Run>();
@@ -119,6 +122,7 @@ export class SimulatedWorker {
     this.slowdown = slowdown;
     this.misbehave = misbehave;
     this.#memoryBytes = memoryBytes;
+    this.#chunkMax = spec.chunkMax ?? LIMITS.chunkMax;
     this.#backend = backend;
     this.#metadata.set(WORKER_KEY_HEADER, sha256Hex(id));
   }
@@ -178,7 +182,7 @@ export class SimulatedWorker {
         workerId: this.id,
         slots: this.slots,
         memoryBytes: BigInt(this.#memoryBytes),
-        chunkMax: LIMITS.chunkMax,
+        chunkMax: this.#chunkMax,
         protocol: WORKER_PROTOCOL,
         softwareVersion: '1.0.0',
         backends: [{ name: this.#backend }],
