@@ -209,9 +209,9 @@ function timeOf({ figures, rounds = [] }: Row, by: Clock): Estimate | undefined 
 const isJudged = (row: Row): boolean =>
   !row.baseline && (row.rounds ?? row.figures.p95_ms ?? timeOf(row, 'wall')?.high) !== undefined;
 
-/** Names the times of the old report that the new one lacks, as it does after an interrupted run. */
+/** Names the times of the old report that the new one lacks, as it does after an interrupted or overloaded run. */
 function missingRows(before: Report, tables: readonly Table[]): string[] {
-  const paired = new Set(tables.flatMap(({ rows }) => rows.map(([old]) => old)));
+  const paired = new Set(tables.flatMap(({ rows }) => rows.flatMap(([old, now]) => (isJudged(now) ? [old] : []))));
   return tablesOf(before).flatMap(({ title, rows }) =>
     rows.filter((row) => isJudged(row) && !paired.has(row)).map(({ name }) => `${title}, ${name}`),
   );

@@ -84,13 +84,18 @@ describe('comparing reports', () => {
       );
   });
 
-  it('a gate does not pass if the new run failed, or lacks a measure or a row', async () => {
+  it('a gate does not pass if the new run failed, or lacks a measure, a row or its time', async () => {
     const before = readReport(saved('rc4-worker'));
     const withoutRow = before.results.map((result, i) =>
       i === 0 ? { ...result, rows: result.rows.slice(1) } : result,
     );
+    const withoutTime = before.results.map((result) => ({
+      ...result,
+      rows: result.rows.map((row, i) => (i === 0 ? { ...row, figures: {} } : row)),
+    }));
+    const partial = [before.results.slice(1), withoutRow, withoutTime].map((results) => ({ results }));
     const codes = [];
-    for (const change of [{}, { failures: ['x'] }, { results: before.results.slice(1) }, { results: withoutRow }]) {
+    for (const change of [{}, { failures: ['x'] }, ...partial]) {
       const paths = [saved('rc4-worker'), write('new.json', { ...before, ...change })];
       const { code, stdout } = await callCli([
         'bench',
@@ -102,7 +107,7 @@ describe('comparing reports', () => {
       ]);
       codes.push(`${code} ${JSON.parse(stdout).gate.verdict}`);
     }
-    assert.deepEqual(codes, ['0 passed', '1 undecided', '4 undecided', '4 undecided']);
+    assert.deepEqual(codes, ['0 passed', '1 undecided', ...partial.map(() => '4 undecided')]);
   });
 
   it('the tables of machines with other numbers of threads are matched', () => {
