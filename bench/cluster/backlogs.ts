@@ -9,9 +9,9 @@ import type {
   Task,
   TaskOrBatch,
 } from '../../src/client/index.ts';
-import { AbortScope, type ErrorCode, ZkraftError } from '../../src/common/index.ts';
+import { AbortScope, type ErrorCode, plural, ZkraftError } from '../../src/common/index.ts';
 import type { Prover } from '../../src/prover/types.ts';
-import { failure } from '../harness/benchmark.ts';
+import { CleanUpError, failure } from '../harness/benchmark.ts';
 import type { Ending } from './open-loop.ts';
 import { type Pace, paceOf, type TaskTimes } from './steady-rate.ts';
 import { creationSignal, type Workload } from './workloads.ts';
@@ -126,7 +126,6 @@ export class Backlogs implements AsyncDisposable {
   async settle(): Promise<void> {
     await this.#cancel();
     this.#signal.throwIfAborted();
-    if (this.#unfinished.size > 0) throw failure('the network did not cancel the unfinished tasks of a run');
     const tasks = this.#arrived.splice(0);
     for (const version of new Set(tasks.map((task) => task.circuit_version))) {
       const same = tasks.filter((task) => task.circuit_version === version);
@@ -171,6 +170,11 @@ export class Backlogs implements AsyncDisposable {
       this.#unfinished.delete(id);
     });
     clearTimeout(timer);
+    const left = this.#unfinished.size;
+    this.#unfinished.clear();
+    if (left === 0) return;
+    const remedy = 'cancel the tasks with the metadata source=bench';
+    throw new CleanUpError('bench_failed', `the benchmark could not cancel ${plural(left, 'task')}`, { remedy });
   }
 
   async #submit(submit: (signal: AbortSignal) => Promise<SubmittedTask>): Promise<string> {

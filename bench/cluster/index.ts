@@ -14,7 +14,7 @@ import { CORE_HOURS_NOTE, costFigures, costText } from '../harness/cost.ts';
 import { usage } from '../harness/flags.ts';
 import { peakOtherLoad, watchOtherLoad } from '../harness/machine.ts';
 import { type CircuitIdentity, type Findings, figuresOf, formatEstimate } from '../harness/report.ts';
-import { estimateOf, interleave, median, significant, sum } from '../harness/statistics.ts';
+import { estimateOf, interleave, median, roundsOf, significant, sum } from '../harness/statistics.ts';
 import { type Options, ownCircuitOf } from '../options.ts';
 import { Backlogs } from './backlogs.ts';
 import { readFleet } from './fleet.ts';
@@ -146,10 +146,10 @@ async function measure(
   /** Proves backlogs of growing size, until one is steady and lasts `leastMs`. */
   async function proveSteadily(workload: Workload, firstSize: number, leastMs = 0) {
     for (let size = firstSize; ; ) {
-      const otherLoad = watchLoad();
+      const [otherLoad, cpuBeforeMs] = [watchLoad(), clusterCpuMs()];
       const pace = await backlogs.prove(workload, size);
-      const otherLoadPercent = otherLoad();
-      if ((pace.isSteady && pace.elapsedMs >= leastMs) || size === BACKLOG_MAX) return { ...pace, otherLoadPercent };
+      const cost = { otherLoadPercent: otherLoad(), cpuMs: (clusterCpuMs() - cpuBeforeMs) / size || undefined };
+      if ((pace.isSteady && pace.elapsedMs >= leastMs) || size === BACKLOG_MAX) return { ...pace, ...cost };
       size = nextBacklog(pace, targetMs);
     }
   }
@@ -205,13 +205,15 @@ async function measure(
   const storage = perMillion(before.bytes, await local?.diskBytes(), backlogs.verified - before.proofs);
   const rounds = samples.map((series) => series.map(({ value }) => value));
 
-  const latency = estimateOf(await timeSingles());
+  const singlesMs = await timeSingles();
+  const latency = estimateOf(singlesMs);
   const workerIds = rounds.flat().flatMap((round) => round.workerIds);
   const fleet = await readFleet(client, workerIds, isAdmin, signal);
 
   const rows = workloads.map(({ name }, i) => {
     const rates = rounds[i]?.map(({ perSecond }) => perSecond) ?? [];
-    return { name, figures: costFigures(rates, fleet.threads) };
+    const times = (rounds[i] ?? []).map(({ perSecond, cpuMs }) => ({ wallMs: 1_000 / perSecond, cpuMs }));
+    return { name, figures: costFigures(rates, fleet.threads), rounds: roundsOf(times) };
   });
   const backlogRows = workloads.flatMap(({ name }, i) =>
     (rounds[i] ?? []).map(({ perSecond, tasks, elapsedMs, steadyMs }, round) => ({
@@ -236,7 +238,13 @@ async function measure(
       {
         title: 'a single task',
         params: {},
-        rows: [{ name: 'submission to proof', figures: figuresOf('wall_ms', latency) }],
+        rows: [
+          {
+            name: 'submission to proof',
+            figures: figuresOf('wall_ms', latency),
+            rounds: roundsOf(singlesMs.map((wallMs) => ({ wallMs }))),
+          },
+        ],
       },
       ...(storage ? [{ title: 'storage', params: {}, rows: [{ name: 'a million proofs', figures: storage }] }] : []),
     ],

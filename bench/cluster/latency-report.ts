@@ -12,7 +12,7 @@ import {
   type Result,
 } from '../harness/report.ts';
 import { mean, significant } from '../harness/statistics.ts';
-import { meets, type Summary, UNFINISHED_MAX } from './open-loop.ts';
+import { isOverloaded, meets, type Summary, UNFINISHED_MAX } from './open-loop.ts';
 import { bracketOf } from './rate-search.ts';
 
 export interface Measured {
@@ -34,13 +34,19 @@ const TASKS_MIN = 100;
 
 export const rateName = (rate: number): string => `${rate} tasks/s`;
 
-function latencyFigures({ rate, arrivals, counts, percentiles }: Summary): Figures {
+function latencyFigures(run: Summary): Figures {
+  const { rate, arrivals, plannedTasks, counts, percentiles, behindMs } = run;
   const estimates = Object.entries(percentiles).map(([key, value]) =>
     value ? figuresOf(key, value) : { [key]: undefined },
   );
   const { refused, failed, unfinished } = counts;
   const first = { rate_per_s: rate, tasks: arrivals.length };
-  return Object.assign(first, ...estimates, { refused, failed, unfinished: unfinished || undefined });
+  const conditions = {
+    planned_tasks: plannedTasks,
+    overloaded: Number(isOverloaded(run)),
+    generator_behind_ms: behindMs,
+  };
+  return Object.assign(first, ...estimates, { refused, failed, unfinished: unfinished || undefined }, conditions);
 }
 
 /** Returns the mean of each stage over the proved tasks. The stages add up to the mean latency. */
@@ -58,13 +64,14 @@ function stageFigures({ arrivals }: Summary): Figures {
 }
 
 /** Says in which ways the network did not keep up with a rate. */
-function shortfallsOf({ arrivals, counts, queueGrew, stoppedBy }: Summary): string[] {
+function shortfallsOf({ arrivals, counts, queueGrew, exceedsBacklog, stoppedBy }: Summary): string[] {
   const codesOf = (kind: string): string =>
     [...new Set(arrivals.flatMap(({ ending }) => (ending.kind === kind && 'code' in ending ? ending.code : [])))].join(
       ', ',
     );
   return [
     queueGrew && "the queue grew, so the rate is above the network's capacity",
+    !queueGrew && exceedsBacklog && "a backlog was proved more slowly, so the rate is above the network's capacity",
     counts.refused > 0 && `${counts.refused} refused (${codesOf('refused')})`,
     counts.failed > 0 && `${counts.failed} failed (${codesOf('failed')})`,
     counts.unfinished > 0 && `${counts.unfinished} unfinished when the run stopped waiting`,
@@ -97,10 +104,15 @@ function warningsOf({ runs }: Measured, quoted: readonly Summary[]): string[] {
   ].filter((text) => text !== false);
 }
 
+/** Whether tasks were refused or failed although the workers kept up, so that more workers would not help. */
+const hasOtherLimit = (run: Summary): boolean => !isOverloaded(run) && run.counts.refused + run.counts.failed > 0;
+
 /** Says how many workers a rate needs, given the highest rate at which the measured ones met the target. */
-function sizingOf(rate: number, highest: number, workers: number) {
+function sizingOf(rate: number, highest: number, missed: Summary | undefined, workers: number) {
   const measured = plural(workers, 'measured worker');
   if (rate <= highest) return { figures: { workers }, text: `the ${measured} ${workers === 1 ? 'is' : 'are'} enough` };
+  if (missed && hasOtherLimit(missed))
+    return { figures: {}, text: `unknown, because refusals or failures limited the rate at ${rateName(missed.rate)}` };
   const estimate = Math.ceil(significant((workers * rate) / highest, 10));
   const text = `an estimated ${estimate} such workers, scaled from the ${measured}; check it with that many`;
   return { figures: { estimated_workers: estimate }, text };
@@ -115,14 +127,14 @@ function targetFindings({ runs, rates, idleMs, capacity, workers }: Measured, ta
     const reason =
       missed === undefined || idleMs > targetMs
         ? `a task takes ${duration(idleMs)} on the idle network. Allow more time, or use faster workers`
-        : `the lowest that was tried is ${rateName(missed.rate)}, with ${runText(missed)}`;
+        : `the lowest that was tried is ${rateName(missed.rate)}, with ${runText(missed)}. Allow more time, or add workers`;
     return { answers: [{ subject, figure: 'none' }], results: [], failures: [`no rate met ${target}: ${reason}.`] };
   }
   const p95 = `p95 ${formatEstimate('p95_ms', met.percentiles.p95_ms)} of ${plural(met.arrivals.length, 'task')}`;
   const limit = missed
     ? `${rateName(missed.rate)}, with ${runText(missed)}`
     : `none was tried, because a backlog gave only ${formatNumber(capacity)} proofs/s`;
-  const sizings = rates.map((rate) => ({ name: rateName(rate), ...sizingOf(rate, met.rate, workers) }));
+  const sizings = rates.map((rate) => ({ name: rateName(rate), ...sizingOf(rate, met.rate, missed, workers) }));
   const answers: Answer[] = [
     { subject, figure: `${rateName(met.rate)}, with ${p95}` },
     ...sizings.map(({ name, text }) => ({ subject: `workers for ${name}`, figure: text })),
@@ -152,6 +164,14 @@ export function latencyFindings(measured: Measured): Findings {
     { name: 'a single task', figures: { idle_latency_ms: significant(idleMs) } },
     { name: 'a backlog', figures: { proofs_per_s: significant(capacity) } },
   ];
+  const unmeasured = given.filter((run) => run.percentiles.p50_ms === undefined && hasOtherLimit(run));
+  const failures = [
+    ...(search?.failures ?? []),
+    ...unmeasured.map(
+      (run) =>
+        `most tasks at ${rateName(run.rate)} got no proof: ${shortfallsOf(run).join('; ')}. See the error reference for these codes.`,
+    ),
+  ];
   return {
     answers: [
       ...(search?.answers ?? []),
@@ -169,6 +189,6 @@ export function latencyFindings(measured: Measured): Findings {
       measured,
       runs.filter((run) => given.includes(run) || run === search?.met),
     ),
-    ...(search?.failures && { failures: search.failures }),
+    ...(failures.length > 0 && { failures }),
   };
 }

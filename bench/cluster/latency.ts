@@ -83,7 +83,7 @@ export async function measureRates(
       signal,
       onProgress: report,
     });
-    runs.push({ ...summaryOf(run), otherLoadPercent: otherLoad() });
+    runs.push({ ...summaryOf(run, capacity), otherLoadPercent: otherLoad() });
     await backlogs.settle();
   }
   return runs.toSorted((a, b) => a.rate - b.rate);

@@ -153,11 +153,14 @@ export interface Summary extends Run {
   readonly counts: Readonly<Record<Ending['kind'], number>>;
   readonly percentiles: Readonly<Record<'p50_ms' | 'p95_ms' | 'p99_ms', Estimate | undefined>>;
   readonly queueGrew: boolean;
+  /** True if a backlog was proved more slowly. A short run at such a rate can end before its queue has grown. */
+  readonly exceedsBacklog: boolean;
   /** The 99th percentile of the generator's delays, if it fell behind. */
   readonly behindMs: number | undefined;
 }
 
-export function summaryOf(run: Run): Summary {
+/** `capacity` is the rate at which the network proved a backlog. */
+export function summaryOf(run: Run, capacity = Number.POSITIVE_INFINITY): Summary {
   const counts = { proved: 0, refused: 0, failed: 0, unfinished: 0 };
   for (const { ending } of run.arrivals) counts[ending.kind] += 1;
   const queueGrew = hasQueueGrown(run);
@@ -166,12 +169,15 @@ export function summaryOf(run: Run): Summary {
   const delaysMs = run.arrivals.map(({ lateMs }) => lateMs);
   const lateMs = percentileOf(delaysMs, 99);
   const percentiles = { p50_ms: at(50), p95_ms: at(95), p99_ms: at(99) };
-  return { ...run, counts, percentiles, queueGrew, behindMs: lateMs > LATE_MS_MAX ? lateMs : undefined };
+  const behindMs = lateMs > LATE_MS_MAX ? lateMs : undefined;
+  return { ...run, counts, percentiles, queueGrew, exceedsBacklog: run.rate >= capacity, behindMs };
 }
+
+export const isOverloaded = ({ queueGrew, exceedsBacklog }: Summary): boolean => queueGrew || exceedsBacklog;
 
 /** Whether the network proved every planned task and kept up, with a 95th percentile of at most `targetMs`. */
 export function meets(summary: Summary, targetMs = Number.POSITIVE_INFINITY): boolean {
-  const { arrivals, counts, stoppedBy, queueGrew, percentiles } = summary;
-  const keptUp = stoppedBy === undefined && !queueGrew && counts.proved === arrivals.length;
+  const { arrivals, counts, stoppedBy, percentiles } = summary;
+  const keptUp = stoppedBy === undefined && !isOverloaded(summary) && counts.proved === arrivals.length;
   return keptUp && percentiles.p95_ms !== undefined && percentiles.p95_ms.value <= targetMs;
 }

@@ -14,8 +14,7 @@ export function bracketOf(runs: readonly Summary[], targetMs: number): Record<'m
 }
 
 /**
- * Returns the next rate to try, or undefined if the search has ended. It stays below `capacity`, the rate of a backlog,
- * because a short run at a higher rate can meet a generous target before its queue has grown.
+ * Returns the next rate to try, or undefined if the search has ended. It stays below `capacity`, the rate of a backlog.
  */
 export function nextRate(runs: readonly Summary[], targetMs: number, capacity: number): number | undefined {
   const { met, missed } = bracketOf(runs, targetMs);

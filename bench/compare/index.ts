@@ -255,6 +255,10 @@ function differencesOf(reports: Pair<Report>, tables: readonly Table[]): string[
       'the threads',
       results.map(({ params }) => params.threads),
     );
+    check(
+      'the targets for p95, in ms,',
+      results.map(({ params }) => params.target_p95_ms),
+    );
     for (const pair of rows) check('the provers', pair.map(withoutRelease));
   }
   const paired = new Set(tables.flatMap(({ results }) => results));

@@ -72,11 +72,14 @@ export function latencyChartHtml({ rows, params }: Result): string {
 <polyline points="${marks.map(({ at }) => at).join(' ')}"/>
 ${marks.map(({ at, title }) => `<circle cx="${at[0]}" cy="${at[1]}" r="3.5"><title>${title}</title></circle>`).join('')}</g>`;
   });
-  const incomplete = points.filter(({ refused, failed, unfinished }) => refused || failed || unfinished);
+  const incomplete = points.filter(
+    ({ overloaded, refused, failed, unfinished }) => overloaded || refused || failed || unfinished,
+  );
   const crosses = incomplete.map(
     (each) => `<text x="${x(rateOf(each))}" y="${PLOT.top - 3}" text-anchor="middle" fill="var(--bad-text)">×</text>`,
   );
-  const crossText = crosses.length > 0 ? ' A cross marks a rate at which some tasks got no proof.' : '';
+  const crossText =
+    crosses.length > 0 ? ' A cross marks a rate that is above capacity, or at which some tasks got no proof.' : '';
   return `<figure>
 <figcaption><h2>Latency against rate (lower is better)</h2><p>The scale of the latency is logarithmic.${crossText}</p></figcaption>
 <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-label="Latency against rate. The first table has the figures.">

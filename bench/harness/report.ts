@@ -157,7 +157,7 @@ const TITLES: Readonly<Record<string, string>> = {
   gpu_share_percent: 'GPU share',
 };
 /** Figures without a column of their own. A bound appears in its figure's cell, and the others only in the JSON report. */
-const WITHOUT_COLUMN = /_(low|high)$|^(submit|assign|total)_max_ms$/;
+const WITHOUT_COLUMN = /_(low|high)$|^(submit|assign|total)_max_ms$|^(planned_tasks|overloaded|generator_behind_ms)$/;
 
 export const capitalized = (text: string): string => text.replace(/^./, (letter) => letter.toUpperCase());
 

@@ -34,7 +34,7 @@ function run(plan: Pick<Plan, 'rate'> & Partial<Plan>, change?: (world: World, c
     return { kind: 'proved', timings: TIMINGS };
   });
   const whole = { tasks: Math.ceil(20 * plan.rate), patienceMs: 60_000, ...plan };
-  return clock.run(async () => summaryOf(await runAtRate(whole, { ...world, ...change?.(world, clock) })));
+  return clock.run(async () => summaryOf(await runAtRate(whole, { ...world, ...change?.(world, clock) }), CAPACITY));
 }
 
 const findingsOf = (runs: readonly Summary[], rest: Partial<Measured> = {}) => {
@@ -87,6 +87,19 @@ it('a run of the default length tells a rate above capacity from one below it', 
   const [below, above] = findingsOf(runs).answers.map(({ figure }) => figure);
   assert.match(`${below}`, /^p50 .*, p95 .*, p99 .* of 850 tasks$/);
   assert.match(`${above}`, /the queue grew/);
+});
+
+it("a rate above that of a backlog meets no target, also in a run that is too short to show the queue's growth", async () => {
+  const summary = await run({ rate: 1.02 * CAPACITY, tasks: 20 });
+  assert.deepEqual([summary.queueGrew, meets(summary, 60_000)], [false, false]);
+  assert.equal(findingsOf([summary]).results[0]?.rows[0]?.figures.overloaded, 1);
+});
+
+it('a rate whose tasks are refused fails the benchmark, and gives no estimate of workers', async () => {
+  const refused = await run({ rate: 20 }, () => ({ prove: async () => ({ kind: 'refused', code: 'the_code' }) }));
+  const { results, failures } = findingsOf([await run({ rate: 10 }), refused], { targetMs: 1_000 });
+  assert.deepEqual(results[2]?.rows.at(-1), { name: '20 tasks/s', figures: {} });
+  assert.match(`${failures}`, /20 tasks\/s.*the_code/);
 });
 
 it('a task without a proof is slower than every other, and its rate meets no target', async () => {
@@ -211,6 +224,14 @@ it('a task that the gateway deduplicated fails the run', async () => {
     arrive(1, async () => Response.json(PROVED)),
     { code: 'bench_failed' },
   );
+});
+
+it('a task that the clean-up cannot cancel is reported', async () => {
+  const respond = async ({ pathname }: URL) =>
+    pathname.endsWith('/prove')
+      ? Response.json({ ...PROVED, status: 'pending' }, { status: 202 })
+      : Response.json({ success: false, code: 'forbidden', error: 'no' }, { status: 403 });
+  await assert.rejects(arrive(1, respond), /could not cancel 1 task/);
 });
 
 it('a task whose response was lost counts as failed, and the clean-up finds and cancels it', async () => {
