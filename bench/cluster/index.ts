@@ -175,7 +175,7 @@ async function measure(
   ];
   if (isLatency) {
     // The search stays below this rate, so it must not be that of cold workers.
-    const warm = await proveSteadily(workloads[0], nextBacklog(warmUp, targetMs / 2));
+    const warm = await proveSteadily(workloads[0], nextBacklog(warmUp, targetMs));
     const baseline = { idleMs: median(await timeSingles()), capacity: Math.max(warmUp.perSecond, warm.perSecond) };
     const rateRuns = await measureRates(backlogs, workloads[0], options, baseline, watchLoad, { signal, onProgress });
     const fleet = await readFleet(client, [...warm.workerIds, ...backlogs.arrivalWorkerIds], isAdmin, signal);
