@@ -56,7 +56,10 @@ export function withBaseline(
   const peakOf = (prover: ProverName): number =>
     Math.max(...samples.map((sample) => (sample.prover === prover && sample.peakRssMb) || 0));
   const remedy = options.runs === undefined ? 'raise --time-limit, or use a quieter machine' : 'omit --runs';
-  const table = slowdownTable(slowdowns, { confidence_percent: Number((100 * (1 - alpha)).toFixed(1)) });
+  const table = slowdownTable(slowdowns, {
+    by: options.by,
+    confidence_percent: Number((100 * (1 - alpha)).toFixed(1)),
+  });
   const note =
     "The gate's intervals are wider than usual, so that all its looks and measures together have 95% confidence.";
   return {

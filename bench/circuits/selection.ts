@@ -2,7 +2,7 @@
 
 import { mkdtemp } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { fileDigest } from '../../src/common/index.ts';
+import { fileDigest, ZkraftError } from '../../src/common/index.ts';
 import { openZkey } from '../../src/prover/formats/index.ts';
 import { openFile } from '../../src/prover/node/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
@@ -55,7 +55,12 @@ export async function prepareBaseline(source: OwnCircuit, { cacheDir, part }: Se
   const workDir = await mkdtemp(join(part.workDir, 'baseline-'));
   const onProgress = (fraction: number, stage: string): void => part.onProgress(fraction, `${stage} of the baseline`);
   const name = basename(source.zkey, '.zkey');
-  return await prepareCircuit({ name, source, cacheDir, part: { ...part, workDir, onProgress } }, 'baseline-input');
+  const circuit = { name, source, cacheDir, part: { ...part, workDir, onProgress } };
+  return await prepareCircuit(circuit, 'baseline-input').catch((cause: unknown) => {
+    if (!(cause instanceof ZkraftError) || cause.code !== 'invalid_input') throw cause;
+    const remedy = 'give --baseline-input an input for the earlier version';
+    throw new ZkraftError(cause.code, `the baseline rejects ${source.input}: ${cause.message}`, { cause, remedy });
+  });
 }
 
 /** Returns a circuit's files, and its facts and digests for the report. `inputFlag` names the input in errors. */

@@ -114,7 +114,7 @@ function sizingOf(rate: number, highest: number, missed: Summary | undefined, wo
   if (missed && hasOtherLimit(missed))
     return { figures: {}, text: `unknown, because refusals or failures limited the rate at ${rateName(missed.rate)}` };
   const estimate = Math.ceil(significant((workers * rate) / highest, 10));
-  const text = `an estimated ${estimate} such workers, scaled from the ${measured}; check it with that many`;
+  const text = `an estimated ${estimate} such workers, scaled from the ${measured}; add a margin, and check it with that many`;
   return { figures: { estimated_workers: estimate }, text };
 }
 

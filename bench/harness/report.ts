@@ -146,6 +146,7 @@ export const asSimulated = (reason: string, findings: Findings): Findings => ({
 /** Column titles that do not follow from the key. */
 const TITLES: Readonly<Record<string, string>> = {
   wall_ms: 'Time',
+  time: 'Ratio',
   min_ms: 'Fastest',
   max_ms: 'Slowest',
   cpu_ms: 'CPU time',

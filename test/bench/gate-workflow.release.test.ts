@@ -58,6 +58,14 @@ it('the workflow fails with 3, and still writes the report to the summary', () =
   assert.match(`${read('summary.md')}`, /Gate:\*\* failed.*times as slow.*300 to 3,000/s);
 });
 
+it('an input that only the baseline rejects is blamed on it', async () => {
+  const flags = `--zkey build/new/circuit.zkey --wasm build/new/circuit.wasm --input zk/input.json
+    --baseline-zkey build/old/circuit.zkey --baseline-wasm build/old/circuit.wasm`;
+  const { code, stderr } = await zkraft(['bench', 'circuits', ...flags.split(/\s+/)], {}, dir);
+  assert.equal(code, 2, stderr);
+  assert.match(stderr, /baseline rejects.*--baseline-input/s);
+});
+
 it('a report identifies both versions, keeps each round, and has every field of the saved one', async () => {
   const files = (prefix: string, build: string, input: string): string[] =>
     Object.entries({ zkey: `${build}/circuit.zkey`, wasm: `${build}/circuit.wasm`, input }).map(
