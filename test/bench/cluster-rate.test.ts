@@ -82,11 +82,11 @@ it('after an interruption, a submission may take ten more seconds to return the 
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const interrupt = new AbortController();
   let submission = AbortSignal.abort();
-  const submitTask = (signal: AbortSignal) => {
+  const submit = (_: unknown, { signal }: { signal: AbortSignal }) => {
     submission = signal;
     return new Promise<never>((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
   };
-  const single = new Backlogs({} as never, {} as never, interrupt.signal).single({ submitTask } as never);
+  const single = new Backlogs({} as never, {} as never, interrupt.signal).single({ nextTask: () => submit } as never);
   interrupt.abort(new Error('interrupted'));
   t.mock.timers.tick(9_999);
   assert.equal(submission.aborted, false);
