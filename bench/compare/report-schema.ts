@@ -87,7 +87,7 @@ export const REPORT_SCHEMA = {
   $schema: 'https://json-schema.org/draft/2020-12/schema',
   title: 'zkraft benchmark report',
   description:
-    'What zkraft bench writes with --out or --json. Within a report_version, fields and figures are added but not removed. Texts are for people, and can change.',
+    'What a benchmark writes with --out or --json. Within a report_version, fields and figures are added but not removed. Texts are for people, and can change.',
   ...objectOf(
     {
       ...LATER_FIELDS,

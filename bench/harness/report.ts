@@ -273,7 +273,8 @@ export function machineText({ machine, node, isRemote }: Report): string {
 /** Returns a line about the GPU, if the report has one. */
 export const gpuTexts = ({ gpu }: Report): string[] => (gpu === undefined ? [] : [`GPU: ${paramsText(gpu)}`]);
 
-export const titleOf = ({ bench, label }: Report): string => `zkraft bench ${bench}${label ? `: ${label}` : ''}`;
+export const titleOf = (report: Report): string =>
+  [`zkraft bench ${report.bench}`, report.label].filter(Boolean).join(': ');
 
 /** Returns a line with the beginning of each circuit's digests. */
 export const circuitTexts = ({ circuits = [] }: Findings): string[] =>

@@ -122,6 +122,13 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
   'bench cluster --html': [{ args: '' }],
   'bench trees --out': [{ args: BENCH, shape: JSON_OBJECT, again: 'refuses' }],
   'bench trees --html': [{ args: BENCH }],
+  'bench circuits --markdown': [{ args: '' }],
+  'bench worker --markdown': [{ args: '' }],
+  'bench cluster --markdown': [{ args: '' }],
+  'bench trees --markdown': [{ args: BENCH }],
+  'bench compare --out': [{ args: 'report.json report.json', shape: JSON_OBJECT, again: 'refuses' }],
+  'bench compare --html': [{ args: 'report.json report.json' }],
+  'bench compare --markdown': [{ args: 'report.json report.json', shape: /^### zkraft bench/, again: 'refuses' }],
   'bench page --out': [{ args: '', file: 'index.html' }],
   'cluster init --out': [
     {
@@ -212,6 +219,7 @@ describe('output files', () => {
     file('input.json', JSON.stringify(BENIGN_INPUT));
     file('pot.ptau', await smallPtau(4));
     file('leaves.txt', '11\n22\n');
+    file('report.json', readFileSync(join(PACKAGE_ROOT, 'test/bench/data/report-1.json')));
     file('one.txt', '5\n');
     file('entries.csv', '1,2\n');
     file('items.csv', 'leaf_index,external_hash\n0,1\n');
