@@ -122,7 +122,9 @@ describe('a circuit that is registered from its source', () => {
     // The mutation runner runs this test alone.
     first ??= await run(ADD).then(() => client.getCircuit('tag'));
     await run(ADD);
-    assert.deepEqual(await client.getCircuit('tag'), first);
+    // The leader can count the version's workers at any time.
+    const counts = { preload: null, workers_loaded: null };
+    assert.deepEqual({ ...(await client.getCircuit('tag')), ...counts }, { ...first, ...counts });
 
     writeSource(dir, 'label', 1);
     await run(ADD);
