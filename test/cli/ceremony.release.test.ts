@@ -12,6 +12,7 @@ import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
 import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { assertSameCircuit } from '../support/worker-counts.ts';
 
 const CIRCUIT = 'merkle-1';
 const TREE = { leaves: ['11', '22'], depth: 1 };
@@ -168,6 +169,6 @@ describe('the production keys guide', () => {
       assert.match(stderr, reason);
       assert.notEqual(code, 0);
     }
-    assert.deepEqual((await client.getCircuit(CIRCUIT)).versions, versions);
+    assertSameCircuit((await client.getCircuit(CIRCUIT)).versions, versions);
   });
 });

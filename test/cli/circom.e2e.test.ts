@@ -10,6 +10,7 @@ import { compile } from '../prover/witness/compilers.ts';
 import { callCli, type DevProcess } from '../support/cli.ts';
 import { listen } from '../support/listen.ts';
 import { scaled } from '../support/scale.ts';
+import { assertSameCircuit } from '../support/worker-counts.ts';
 import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject, writeSource } from './circom-project.ts';
 import { devNetwork } from './dev-network.ts';
 
@@ -122,9 +123,7 @@ describe('a circuit that is registered from its source', () => {
     // The mutation runner runs this test alone.
     first ??= await run(ADD).then(() => client.getCircuit('tag'));
     await run(ADD);
-    // The leader can count the version's workers at any time.
-    const counts = { preload: null, workers_loaded: null };
-    assert.deepEqual({ ...(await client.getCircuit('tag')), ...counts }, { ...first, ...counts });
+    assertSameCircuit(await client.getCircuit('tag'), first);
 
     writeSource(dir, 'label', 1);
     await run(ADD);
@@ -192,7 +191,7 @@ describe('a circuit that is registered from its source', () => {
       stderr: /--O0, --O1 or --O2.*add --stage.*--zkey FILE --ptau FILE \[already_set_up\]/,
     });
     assert.match((await run('circuits add tag --circom area.circom')).stderr, /nothing was changed/);
-    assert.deepEqual(await client.getCircuit('tag'), registered);
+    assertSameCircuit(await client.getCircuit('tag'), registered);
   });
 
   it("--main, --public-inputs and --O give the compiler's own files, with warnings about unconstrained signals", async () => {

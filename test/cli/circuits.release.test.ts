@@ -7,6 +7,7 @@ import { type Client, proveRows, ref, rowRef } from '../../src/client/node.ts';
 import { R } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { assertSameCircuit } from '../support/worker-counts.ts';
 import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject } from './circom-project.ts';
 import { devNetwork } from './dev-network.ts';
 
@@ -83,7 +84,7 @@ describe('a circuit that is registered from its source', () => {
     // Repeating the first command neither generates a key nor replaces the default.
     const latest = await client.getCircuit('each');
     await add('-l lib --main Age(1)');
-    assert.deepEqual(await client.getCircuit('each'), latest);
+    assertSameCircuit(await client.getCircuit('each'), latest);
   });
 
   it('an export keeps the names of arrays and buses, and those of a built-in circuit', async () => {
@@ -116,7 +117,7 @@ describe('a circuit that is registered from its source', () => {
     await assert.rejects(run('circuits add timed --circom area.circom --proof-timeout 9s'), {
       stderr: /pass that key/,
     });
-    assert.deepEqual(await client.getCircuit('timed'), registered);
+    assertSameCircuit(await client.getCircuit('timed'), registered);
   });
 });
 

@@ -1,0 +1,12 @@
+import assert from 'node:assert/strict';
+
+const withoutCounts = (value: object): unknown =>
+  JSON.parse(JSON.stringify(value), (key, field) =>
+    key === 'preload' || key === 'workers_loaded' ? undefined : field,
+  );
+
+/** Compares circuits or their versions, apart from the counts of workers, which the leader can update at any time. */
+export function assertSameCircuit(actual: object | undefined, expected: object | undefined): void {
+  assert.ok(actual && expected);
+  assert.deepEqual(withoutCounts(actual), withoutCounts(expected));
+}
