@@ -130,7 +130,7 @@ export interface WarmOptions {
 }
 
 /**
- * @internal Makes the load of a key give way to proofs. The load takes no share of the threads, and fails with
+ * Makes the load of a key give way to proofs. The load takes no share of the threads, and fails with
  * `overloaded` instead of waiting for memory. Until a proof has used the key, it is the first to be evicted.
  */
 export interface BackgroundLoad {
