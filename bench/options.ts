@@ -138,7 +138,7 @@ export const OPTIONS = {
       conflicts: ['rapidsnark', 'node', 'kernel', 'baseline-zkey', 'baseline-wasm', 'baseline-input', 'fail-if-slower'],
     },
     measures: optional(
-      'What to time: task (a witness and its proof, with the key loaded), first (a whole command) and witness. In browsers: later (proofs after the first), first, warmed (the first after prover.warm) and memory [default: task,first, or later,first in browsers]',
+      'What to time: task (a witness and its proof, with the key loaded), first (a whole command) and witness. In browsers: later (proofs after the first), first, warmed (the first after prover.warm) and memory [default: task,first; task in a gate; later,first in browsers]',
       names([...new Set([...CIRCUIT_MEASURES, ...BROWSER_MEASURES])]),
     ),
     contenders: optional(

@@ -55,6 +55,8 @@ function ourSides({ current, baseline }: Versions, [first = 'auto', ...further]:
 /** The time for the rounds of one circuit. With the verification, a default run stays below two minutes. */
 const BUDGET_MS = 90_000;
 const DEFAULT_MEASURES = ['task', 'first'];
+/** A round has only one first call, which is too few for a gate to decide within its time limit. */
+const GATE_MEASURES = ['task'];
 const WARM_UP_SAMPLES = 12;
 const WARM_UP_MS = 3_000;
 /** A sample this long needs no warm-up, because V8 optimizes the hot code in a small part of the time. */
@@ -67,11 +69,8 @@ const GATE_ALTERNATION_MS = 1_000;
 /** Returns the measures to take. Throws `usage` if there are none. */
 export function measuresOf(options: CircuitsOptions): Measure[] {
   const [contenders, { rapidsnark }] = [contendersOf(options), options];
-  const measures = selectMeasures(
-    { measures: options.measures ?? DEFAULT_MEASURES },
-    CIRCUIT_MEASURES,
-    'without --browser',
-  );
+  const byDefault = options['fail-if-slower'] === undefined ? DEFAULT_MEASURES : GATE_MEASURES;
+  const measures = selectMeasures({ measures: options.measures ?? byDefault }, CIRCUIT_MEASURES, 'without --browser');
   const selected: Measure[] = measures.filter((measure) => measure !== 'witness' || contenders.includes('zkraft'));
   // rapidsnark's command cannot compute a witness or keep a key loaded, so it has a measure of its own.
   if (rapidsnark !== undefined) return [...selected, 'wtns'];

@@ -103,6 +103,12 @@ describe('circuits reports', () => {
     return reportLines({ ...report, ...circuitFindings('20.19.0', measures, [{ run, samples: taken }]) });
   };
 
+  it('a gate times only the warm task, unless other measures are named', () => {
+    const gate = { ...parseFlags(OPTIONS.circuits, {}), 'fail-if-slower': 10 };
+    assert.deepEqual(measuresOf(gate), ['task']);
+    assert.deepEqual(measuresOf({ ...gate, measures: ['first'] }), ['first']);
+  });
+
   it('the default output compares each prover with zkraft, and has one row for each', () => {
     assert.deepEqual(linesOf(compared).slice(0, 9), [
       'Warm task of c: zkraft with avx2 is 1.49 (1.43 to 1.56) times as fast as zkraft',
