@@ -406,6 +406,8 @@ export class Leader {
         );
         this.#warnOfVersion(event.workerId);
         this.status.recordFreed(event.workerId);
+        // Gateways report that the network has no worker until this is stored, so it does not wait for the next tick.
+        if (replica.state.workers.size === 1) void this.#publishCapacity();
         if (event.replacedSessionId !== undefined) {
           const replaced = new ZkraftError(
             'worker_id_taken',

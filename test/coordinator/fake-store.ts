@@ -143,7 +143,10 @@ export class FakeStore implements SchedulingStore {
     return [];
   }
 
-  async publishCapacity(): Promise<void> {
+  capacity: Readonly<Record<string, number>> = {};
+
+  async publishCapacity(_clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
+    this.capacity = capacity;
     await this.#roundTrip();
   }
 

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { describe } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Lease, RemoteError } from '../../src/common/rpc/index.ts';
+import { capacityKey } from '../../src/store/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { type CoordinatorFixture, SHORT_HEARTBEAT } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
@@ -29,6 +30,11 @@ describe('task scheduling', () => {
     assert.ok(row.startedAtMs !== null);
     await fixture.until(() => fixture.coordinator.status().outbox === 0);
     assert.equal(fixture.coordinator.status().capacity.used, 0);
+  });
+
+  coordinatorTest('the capacity of the first worker is stored as it registers', async (fixture) => {
+    await fixture.worker('w1');
+    assert.ok(capacityKey('merkle') in fixture.store.capacity);
   });
 
   coordinatorTest('the scheduler fills every slot of every worker with a different task', async (fixture) => {
