@@ -22,8 +22,9 @@ import type { Store } from '../store/index.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from './data-directory.ts';
 import type { DatabaseChoice, LocalDatabase } from './database.ts';
 import { ensureOwnKey, withWorkerToken } from './local-access.ts';
-import { devRaftDir, type NetworkRecord, RECORD_FILES } from './local-network.ts';
+import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
+import { storedKind } from './postgres/layout.ts';
 
 /**
  * Short worker shutdown timeouts, so that `zkraft dev` exits soon after Ctrl-C. Unfinished tasks are retried after the
@@ -97,8 +98,20 @@ async function untilCapacityIsPublished(store: Store, signal: AbortSignal | unde
   const deadlineMs = performance.now() + CAPACITY_MS_MAX;
   while (performance.now() < deadlineMs && !signal?.aborted) {
     if ((await store.monitoring.healthFacts(false, true)).capacity.length > 0) return;
-    await sleep(100);
+    await sleep(10);
   }
+}
+
+/**
+ * Starts the worker's prover, and a separate one for the gateway and the coordinator, so that their hashing and verification
+ * calls do not queue behind the worker's proofs.
+ */
+async function startProvers(services: ServiceStack, { config, logger, signal }: DevOptions) {
+  const light = await createLightProver(config);
+  services.addClosable('light prover', () => light.close());
+  const prover = await createWorkerProver(config, logger, signal);
+  services.addClosable('prover', () => prover.close());
+  return { light, prover };
 }
 
 export async function launchDev(options: DevOptions): Promise<DevNetwork> {
@@ -113,20 +126,23 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
   checkDataFormat(dataDir, 'data.dir');
   try {
     await createDataDirectory(dataDir, 'data.dir');
-    const { postgres, store, failed } = await startDatabase(services, {
+    const isNew = storedKind(postgresDir(dataDir)) === undefined;
+    const database = startDatabase(services, {
       ...options,
       dir: dataDir,
       depths: options.depths ?? [],
       store: { maxConnections: config.get('database.max_open_conns'), s3: s3OptionsOf(config) },
       onProgress: (fraction, stage) => step(0.85 * fraction, stage),
     });
-    step(0.87, 'starting the prover');
-    // The gateway and the coordinator share a separate prover, so that their hashing and verification calls do not
-    // queue behind the worker's proofs.
-    const light = await createLightProver(config);
-    services.addClosable('light prover', () => light.close());
-    const prover = await createWorkerProver(config, logger, signal);
-    services.addClosable('prover', () => prover.close());
+    // The provers start beside the database, unless it is new: V8 optimizes no WebAssembly that is compiled meanwhile.
+    // See `withoutOptimizing` in src/dev/postgres/embedded.ts.
+    if (isNew) await database;
+    const provers = startProvers(services, options);
+    // Wait for both even if one fails, so that `services` has all that must be closed.
+    const afterDatabase = database.then(() => step(0.87, 'starting the prover'));
+    await Promise.allSettled([afterDatabase, provers]);
+    const { postgres, store, failed } = await database;
+    const { light, prover } = await provers;
     const workerFiles = SERVICE_CONNECTIONS_MAX + THREAD_FILES * prover.threads;
     const otherFiles = workerFiles + THREAD_FILES * light.threads + (postgres.kind === 'embedded' ? DATABASE_FILES : 0);
     const connectionsMax = fitConnections([GATEWAY_FILES, COORDINATOR_FILES], config, logger, { otherFiles });
