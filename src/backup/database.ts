@@ -123,6 +123,12 @@ export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
   });
 }
 
+/**
+ * Trees and keys are random bytes, which a dump has in hexadecimal. The lowest level of gzip undoes that encoding almost as well as
+ * the default level, which spends most of a backup's time in a search for repetitions.
+ */
+const COMPRESSION = '--compress=1';
+
 async function writeDump(options: DumpOptions, path: string, snapshot: string, databaseBytes: number): Promise<void> {
   const throwDiskFailure = (error: unknown): never => {
     throw diskFailure(error, options.file, 'backup_failed');
@@ -131,7 +137,7 @@ async function writeDump(options: DumpOptions, path: string, snapshot: string, d
   try {
     const { child, exited } = runPgTool({
       path,
-      args: ['--format=custom', '--no-password', `--schema=${SCHEMA}`, `--snapshot=${snapshot}`],
+      args: ['--format=custom', COMPRESSION, '--no-password', `--schema=${SCHEMA}`, `--snapshot=${snapshot}`],
       env: options.env,
       code: 'backup_failed',
       consequence: 'no backup was created',

@@ -40,6 +40,7 @@ export async function findPgTool(name: PgToolName, query: PgToolQuery): Promise<
   const found: PgTool[] = [];
   for (const subdirectory of directories) {
     const tool = await probe(join(subdirectory, name));
+    if (tool?.major === majorMin) return tool;
     if (tool !== undefined) found.push(tool);
   }
   const suitable = found.filter(({ major }) => major >= majorMin).sort((a, b) => a.major - b.major)[0];

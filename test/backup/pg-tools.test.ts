@@ -1,12 +1,13 @@
 /** Tests exit handling and the libpq environment for pg_dump and pg_restore. */
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { rootCertificates } from 'node:tls';
-import { libpqEnvironment, runPgTool } from '../../src/backup/pg-tools.ts';
+import { findPgTool, libpqEnvironment, runPgTool } from '../../src/backup/pg-tools.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 describe('PostgreSQL tool execution', () => {
   const run = (script: string, signal?: AbortSignal) =>
@@ -38,6 +39,24 @@ describe('PostgreSQL tool execution', () => {
       code: 'restore_failed',
       message: /nothing changed\. Output:\nno such role/,
     });
+  });
+
+  it('findPgTool returns the oldest suitable tool, and runs none after one of the required version', async (t) => {
+    const root = temporaryDirectory('pg-tools');
+    const directories = ['903', '901', '902'].map((major) => {
+      const directory = join(root, major);
+      mkdirSync(directory);
+      const script = `#!/bin/sh\n: > "$0.ran"\necho 'psql (PostgreSQL) ${major}.1'\n`;
+      writeFileSync(join(directory, 'psql'), script, { mode: 0o755 });
+      return directory;
+    });
+    const { PATH } = process.env;
+    t.after(() => Object.assign(process.env, { PATH }));
+    process.env.PATH = directories.join(delimiter);
+    const find = async (majorMin: number) => (await findPgTool('psql', { majorMin, because: 'of the test' })).major;
+    assert.equal(await find(901), 901);
+    assert.equal(existsSync(join(root, '902', 'psql.ran')), false);
+    assert.equal(await find(900), 901);
   });
 
   it("libpqEnvironment passes Node's trusted CAs to libpq in SSL mode verify-full, unless PGSSLROOTCERT is set", () => {
