@@ -117,6 +117,16 @@ describe('the rules of a change', () => {
     await assert.rejects(client.rollbackTree(id, 1), /bring back 71 /);
   });
 
+  it('find a duplicate, within a page or across pages, in a change of every page', async () => {
+    const pages = 256;
+    const id = await create(range(64 * pages));
+    const removals = Array.from({ length: pages }, (_, page) => ({ leaf_index: 64 * page, leaf: 0n }));
+    const writing = (leaf: bigint) => client.updateLeaves(id, [...removals, { leaf_index: 70, leaf }]);
+    await assert.rejects(writing(72n), { details: { leaf_indices: [71, 70] } });
+    await assert.rejects(writing(2n), { details: { leaf_indices: [1, 70] } });
+    assert.equal((await writing(1n)).member_count, 63 * pages);
+  });
+
   it('bring back a removed duplicate only if asked', async () => {
     const id = await create([5n, 6n, 5n]);
     await client.removeLeaves(id, [2]);

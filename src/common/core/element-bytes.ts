@@ -56,8 +56,11 @@ export function unpackElements(bytes: Uint8Array, field: string): bigint[] {
       { field },
     );
   }
+  const view = viewOf(bytes);
   return Array.from({ length: bytes.length / ELEMENT_BYTES }, (_, i) => {
-    const value = fromBytesBE(bytes.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
+    const at = i * ELEMENT_BYTES;
+    let value = view.getBigUint64(at);
+    for (let limb = 8; limb < ELEMENT_BYTES; limb += 8) value = (value << 64n) | view.getBigUint64(at + limb);
     if (value >= R)
       throw new ZkraftError('invalid_input', `${field}[${i}] is not below r, the order of BN254's scalar field`, {
         field,

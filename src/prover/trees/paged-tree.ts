@@ -6,12 +6,21 @@
  * a page is missing or has the wrong length, and with the errors of `TreeHasher.run` if hashing fails.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, fromBytesBE, invariant, pathOf, R, toBytesBE, ZkraftError } from '../../common/core/index.ts';
+import {
+  ELEMENT_BYTES,
+  fromBytesBE,
+  invariant,
+  pathOf,
+  R,
+  toBytesBE,
+  viewOf,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessCancelled } from './block-hasher.ts';
 import type { NodeRun } from './hash-calls.ts';
 import {
   BLOCK_HEIGHT,
-  BLOCK_LEAVES,
+  copyLeaves,
   elementAt,
   nodeAt,
   PAGE_LEAVES,
@@ -201,9 +210,12 @@ export async function readLeaves(state: TreeState, from: number, to: number, rea
   for (let index = from; index < to; index += PAGE_LEAVES - (index % PAGE_LEAVES)) ids.push(pageOf(0, index));
   const pages = await load(state, ids, read);
   const leaves = new Uint8Array((to - from) * ELEMENT_BYTES);
-  for (let i = 0; i < to - from; i++) {
-    leaves.set(nodeAt(pages, 0, from + i), i * ELEMENT_BYTES);
-    if ((i + 1) % BLOCK_LEAVES === 0) await nextTurn();
+  const target = viewOf(leaves);
+  for (const [i, id] of ids.entries()) {
+    const start = Math.max(from, id * PAGE_LEAVES);
+    const end = Math.min(to, (id + 1) * PAGE_LEAVES);
+    copyLeaves(pages.get(id) as Uint8Array, start, end, target, (start - from) * ELEMENT_BYTES);
+    if ((i + 1) % ITEMS_PER_TURN === 0) await nextTurn();
   }
   return leaves;
 }

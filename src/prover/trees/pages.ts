@@ -80,6 +80,15 @@ export function nodeAt(pages: Pages, height: number, index: number): Uint8Array 
   return node;
 }
 
+/** Copies the leaves [from, to) of the tree, which must all be in `page`, to the offset `at` of `target`. */
+export function copyLeaves(page: Uint8Array, from: number, to: number, target: DataView, at: number): void {
+  const source = viewOf(page);
+  for (let index = from, end = at; index < to; index++) {
+    const offset = offsetOf(0, index);
+    for (let i = 0; i < ELEMENT_BYTES; i += 4, end += 4) target.setInt32(end, source.getInt32(offset + i));
+  }
+}
+
 /** Returns a view of one element in a sequence of 32-byte elements. */
 export const elementAt = (elements: Uint8Array, index: number): Uint8Array =>
   elements.subarray(index * ELEMENT_BYTES, (index + 1) * ELEMENT_BYTES);

@@ -16,11 +16,14 @@ import { checkPageFormat, isRetained, newestRow, PAGE_FORMAT, type VersionPages 
 import type { StoredTree } from './types.ts';
 
 const BUCKETS = 1_024;
+const ALL_BUCKETS: readonly number[] = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
 const SEGMENT_PAGES = 2 ** 11;
 const SEGMENT_LEAVES = SEGMENT_PAGES * PAGE_LEAVES;
 const BLOCK_BYTES = 16;
 const TAG_BYTES = 4;
 const ENTRY_BYTES = TAG_BYTES + 2;
+/** The fixed cost of reading a row, as a number of bytes that take as long. */
+const ROW_COST_BYTES = 256;
 /** More than the length of any row, so that one number can give a segment and an offset in its row. */
 const ROW_SPAN = 2 ** 20;
 /** A search meets a false match with a probability below 2^-14, so this many mean that the index is damaged. */
@@ -122,10 +125,9 @@ export class LookupIndex {
     const page = Math.floor(size / PAGE_LEAVES);
     const start = page * PAGE_LEAVES;
     const kept = this.#entries(await readLeaves(this.#tree, start, size, this.#pages.read), start);
-    const buckets = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
     for (let segment = Math.floor(page / SEGMENT_PAGES); segment * SEGMENT_LEAVES < this.#tree.size; segment++) {
       const isRemoved = (entry: Entry): boolean => segment * SEGMENT_PAGES + (entry % SEGMENT_PAGES) >= page;
-      await this.#rewrite(segment, kept.splice(0), buckets, isRemoved);
+      await this.#rewrite(segment, kept.splice(0), ALL_BUCKETS, isRemoved);
     }
   }
 
@@ -166,12 +168,18 @@ export class LookupIndex {
 
   /**
    * Yields those of the `written` pages of leaves that may hold a member which has another position too. A page that has
-   * gained such a member is always among them. The cost is at most one reading of these pages and of the written buckets.
+   * gained such a member is always among them. The cost is at most two readings of these pages and one of the written buckets.
    */
   async *pagesWithRepeats(written: readonly number[]): AsyncGenerator<number, void> {
+    const { size, memberCount } = this.#tree;
+    const leafPages = written.filter((id) => id >= 0 && id * PAGE_LEAVES < size);
+    const buckets = bucketsIn(written);
+    // Only the whole index can show that no page needs to be read, so read the rest of it if that is less than the pages.
+    const restBytes = (1 - buckets.length / BUCKETS) * size * ENTRY_BYTES + (BUCKETS - buckets.length) * ROW_COST_BYTES;
+    const readsAll = restBytes < leafPages.length * PAGE_LEAVES * ELEMENT_BYTES;
     const sharing = new Set<number>();
     let entryCount = 0;
-    for await (const entries of this.#buckets(bucketsIn(written))) {
+    for await (const entries of this.#buckets(readsAll ? ALL_BUCKETS : buckets)) {
       entryCount += entries.length;
       for (let i = 1; i < entries.length; i++) {
         if (tagIn(entries[i]) !== tagIn(entries[i - 1])) continue;
@@ -179,8 +187,7 @@ export class LookupIndex {
       }
     }
     // Equal leaves of one page share an entry, so only the page shows them, unless there is an entry for every member.
-    const mayRepeat = (id: number): boolean => entryCount !== this.#tree.memberCount || sharing.has(id);
-    const ids = written.filter((id) => id >= 0 && id * PAGE_LEAVES < this.#tree.size && mayRepeat(id));
+    const ids = leafPages.filter((id) => entryCount !== memberCount || sharing.has(id));
     for (let at = 0; at < ids.length; at += ROUND_PAGES) {
       const pages = await this.#read(ids.slice(at, at + ROUND_PAGES));
       for (const page of pages.keys()) {
