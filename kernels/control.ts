@@ -18,6 +18,22 @@ export const plus = (x: string, n: number | string): string =>
   n === 0 ? x : `(i32.add ${x} ${typeof n === 'number' ? `(i32.const ${n})` : n})`;
 export const step = (name: string, n: number): string => `(local.set $${name} ${plus(get(name), n)})`;
 
+/** An expression, the name of a variable, or a constant. */
+type Operand = string | number;
+export const text = (x: Operand): string =>
+  typeof x === 'number' ? `(i32.const ${x})` : x.startsWith('(') ? x : get(x);
+export const i32 = (code: string, ...operands: Operand[]): string => `(i32.${code} ${operands.map(text).join(' ')})`;
+export const set = (name: string, value: Operand): string => `(local.set $${name} ${text(value)})`;
+export const element = (array: string, index: Operand, bytes = 4): string =>
+  i32('add', array, i32('mul', index, bytes));
+
+export const declare = (kind: string, names: readonly string[], type = 'i32'): string =>
+  names.map((name) => `(${kind} $${name} ${type})`).join(' ');
+
+/** Returns a constant with one 64-bit word of `value`. */
+export const wordOf = (value: bigint, word: number): string =>
+  `(i64.const ${BigInt.asIntN(64, value >> BigInt(64 * word))})`;
+
 /**
  * Generates `NAME_n(...operands, n)`, which calls the kernel NAME n times. The operands are addresses, and each
  * advances by `bytes` after every call.

@@ -31,6 +31,8 @@ import { fusedPointKernels } from './point-addition.ts';
 import { pointFunctions } from './point-addition-batches.ts';
 import { poseidonKernels } from './poseidon-kernels.ts';
 import { qapKernels } from './qap-kernels.ts';
+import { readKernels } from './read-kernels.ts';
+import { slotKernels } from './slot-kernels.ts';
 import { ConstantPool, type Target } from './wat.ts';
 
 export interface ModuleOptions extends Target {
@@ -74,6 +76,8 @@ function assemble<E>(
     ...poseidonKernels(field('fr', R)),
     ...wordKernels(),
     ...msmKernels(),
+    ...slotKernels(),
+    ...readKernels(sizes),
     ...hashKernels({ ...field('fr', R), sizes }),
     copyFunction('fq2', 2 * sizes.packBytes),
     quadraticCells('fq2', 'fq', sizes),
@@ -91,7 +95,7 @@ function assemble<E>(
   const exported = functions
     .flatMap((text) => [...text.matchAll(/\(func \$(\w+)(?! \(export)/g)].map((match) => match[1] as string))
     .filter((name) =>
-      /^f[qr]2?_(mul|sqr|add|sub|neg|reduce|triple|mulsub|mulsubsub|sqrsub2|read|write|gather|gather_signed|scatter|ntt_row|spread)$/.test(
+      /^f[qr]2?_(mul|sqr|add|sub|neg|reduce|triple|mulsub|mulsubsub|sqrsub2|read|write|gather|gather_signed|scatter|spread)$/.test(
         name,
       ),
     )

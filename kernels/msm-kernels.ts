@@ -1,36 +1,28 @@
-/**
- * Generates the inner loops of an MSM. `KernelExports` describes their parameters. As a loop over typed arrays,
- * `msm_collect` alone took a sixth of a proof in the `avx2` tier.
- */
+/** Generates the loops that prepare the scalars of an MSM. `KernelExports` describes their parameters. */
 import { R } from '../src/common/index.ts';
-import { BATCH, RECODED_WORDS, WORDS_BYTES } from '../src/prover/kernels/layout-constants.ts';
-import { get, plus, step } from './control.ts';
+import { LAST_BIT_MAX, RECODED_WORDS, WORDS_BYTES } from '../src/prover/kernels/layout-constants.ts';
+import { declare, element, get, i32, plus, set, step, text, wordOf } from './control.ts';
 
-/** An expression, the name of a variable, or a constant. */
-type Operand = string | number;
-const text = (x: Operand): string => (typeof x === 'number' ? `(i32.const ${x})` : x.startsWith('(') ? x : get(x));
-const i32 = (code: string, ...operands: Operand[]): string => `(i32.${code} ${operands.map(text).join(' ')})`;
-const set = (name: string, value: Operand): string => `(local.set $${name} ${text(value)})`;
-const element = (array: string, index: Operand, bytes = 4): string => i32('add', array, i32('mul', index, bytes));
-
-const declare = (kind: string, names: readonly string[], type = 'i32'): string =>
-  names.map((name) => `(${kind} $${name} ${type})`).join(' ');
+/** Even the shortest nonzero scalar needs a point addition, which is the work of about this many bits of a long one. */
+const SHORT_SCALAR_BITS = 20;
+/** Measured work of adding an entry to its group's sum, in the same unit. */
+const GROUPED_ENTRY_BITS = 13;
 
 /** The variables that hold the 64-bit words of a scalar, least significant first. */
 const WORDS = ['w0', 'w1', 'w2', 'w3'];
 const loadWord = (word: number): string => `(i64.load offset=${8 * word} ${get('at')})`;
 /** Loads the scalar at the address in the variable `at`. */
 const LOAD_WORDS = WORDS.map((name, word) => set(name, loadWord(word))).join(' ');
-const wordOf = (value: bigint, word: number): string => `(i64.const ${BigInt.asIntN(64, value >> BigInt(64 * word))})`;
 
-export const msmKernels = (): string[] => [recodeKernel(), collectKernel(), linkKernel()];
+export const msmKernels = (): string[] => [recodeKernel(), weighKernel(), linkKernel()];
 
-/** Generates `msm_recode`, which converts scalars to signed digits. src/prover/msm/recode.ts explains the method. */
-function recodeKernel(): string {
-  const parameters = [
-    ...['indices', 'count', 'scalars', 'reference', 'referenceStep'],
-    ...['addends', 'recoded', 'references', 'lastBits', 'points'],
-  ];
+const IS_ZERO = `(i64.eqz ${WORDS.map(get).reduce((all, next) => `(i64.or ${all} ${next})`)})`;
+
+/**
+ * Sets `isNegative` to whether the loaded scalar s exceeds r / 2, and `bits` to an upper bound on the bit length of its
+ * magnitude, the smaller of s and r - s. The bound is exact if it is 0 or 1. Overwrites the words.
+ */
+function measureMagnitude(): string {
   const isAboveHalf = WORDS.reduce((lower, name, word) => {
     const half = wordOf(R / 2n, word);
     return `(select ${lower} (i64.gt_u ${get(name)} ${half}) (i64.eq ${get(name)} ${half}))`;
@@ -41,6 +33,41 @@ function recodeKernel(): string {
     return `${set(name, `(select (i64.sub ${wordOf(R, word)} ${get(name)}) ${get(name)} ${get('isNegative')})`)}
       ${set('bits', `(select ${get('bits')} ${bits} (i64.eqz ${get(name)}))`)}`;
   });
+  return [set('isNegative', isAboveHalf), set('bits', 0), ...measure].join('\n      ');
+}
+
+/** Generates `msm_weigh`, which estimates the work for a list of scalars. */
+function weighKernel(): string {
+  const addWork = (bits: string | number): string =>
+    set('work', `(i64.add ${get('work')} (i64.extend_i32_u ${text(bits)}))`);
+  const atLeastShort = `(select ${get('bits')} ${text(SHORT_SCALAR_BITS)} ${i32('gt_u', 'bits', SHORT_SCALAR_BITS)})`;
+  return `(func $msm_weigh (export "msm_weigh") ${declare('param', ['indices', 'count', 'stride', 'scalars', 'links'])} (result f64)
+  ${declare('local', ['i', 'at', 'link', 'isNegative', 'bits'])} ${declare('local', [...WORDS, 'work'], 'i64')}
+  (block $done (loop $scalars
+    (br_if $done ${i32('eq', 'i', 'count')})
+    (block $next
+      (if ${get('links')} (then
+        ${set('link', i32('load', element('links', 'i')))}
+        (if ${i32('ne', 'link', 1)} (then ${addWork(i32('mul', 'stride', GROUPED_ENTRY_BITS))}))
+        (br_if $next ${i32('lt_s', 'link', 0)})))
+      ${set('at', element('scalars', i32('load', element('indices', i32('mul', 'i', 'stride'))), WORDS_BYTES))}
+      ${LOAD_WORDS}
+      (br_if $next ${IS_ZERO})
+      ${measureMagnitude()}
+      ;; A group's sum is multiplied once, however many entries its samples stand for.
+      ${addWork(i32('mul', atLeastShort, `(select ${text(1)} ${get('stride')} ${i32('gt_s', 'link', 1)})`))})
+    ${step('i', 1)}
+    (br $scalars)))
+  (f64.convert_i64_u ${get('work')}))`;
+}
+
+/** Generates `msm_recode`, which converts scalars to signed digits. src/prover/msm/recode.ts explains the method. */
+function recodeKernel(): string {
+  const parameters = [
+    ...['indices', 'count', 'scalars', 'reference', 'referenceStep'],
+    ...['addends', 'recoded', 'references', 'lastBits', 'points', 'units', 'multiplesMask'],
+  ];
+  const reference = i32('add', 'reference', i32('mul', 'i', 'referenceStep'));
   const add = Array.from({ length: RECODED_WORDS }, (_, word) => {
     const load = (array: string): string => `(i64.load32_u offset=${4 * word} ${get(array)})`;
     const terms = word < WORDS_BYTES / 4 ? `(i64.add ${load('at')} ${load('addend')})` : load('addend');
@@ -48,7 +75,7 @@ function recodeKernel(): string {
       (i64.store32 offset=${4 * word} ${get('to')} ${get('sum')})`;
   });
   return `(func $msm_recode (export "msm_recode") ${declare('param', parameters)} (result i32)
-  ${declare('local', ['i', 'index', 'at', 'isNegative', 'bits', 'addend', 'to'])} ${declare('local', [...WORDS, 'sum'], 'i64')}
+  ${declare('local', ['i', 'index', 'at', 'isNegative', 'bits', 'multiple', 'addend', 'to'])} ${declare('local', [...WORDS, 'sum'], 'i64')}
   (block $done (loop $scalars
     (br_if $done ${i32('eq', 'i', 'count')})
     ${set('index', i32('load', element('indices', 'i')))}
@@ -56,69 +83,24 @@ function recodeKernel(): string {
       (br_if $next ${i32('lt_s', 'index', 0)})
       ${set('at', element('scalars', 'index', WORDS_BYTES))}
       ${LOAD_WORDS}
-      (br_if $next (i64.eqz ${WORDS.map(get).reduce((all, next) => `(i64.or ${all} ${next})`)}))
-      ${set('isNegative', isAboveHalf)}
-      ${set('bits', 0)}
-      ${measure.join('\n      ')}
-      ${set('addend', element('addends', 'isNegative', 4 * RECODED_WORDS))}
+      (br_if $next ${IS_ZERO})
+      ${measureMagnitude()}
+      (if ${i32('and', i32('eq', 'bits', 1), i32('ne', 'units', 0))} (then
+        ${i32('store', 'units', plus(i32('load', 'units'), 1))}
+        ${i32('store', element('units', i32('load', 'units')), i32('or', reference, i32('shl', 'isNegative', 31)))}
+        (br $next)))
+      ${set('multiple', `(select ${i32('and', i32('load', 'at'), 'multiplesMask')} ${text(0)} ${i32('gt_u', 'bits', 248)})`)}
+      (if ${get('multiple')} (then ${set('bits', LAST_BIT_MAX - 1)}))
+      ${set('addend', element('addends', i32('add', 'isNegative', 'multiple'), 4 * RECODED_WORDS))}
       ${set('to', element('recoded', 'points', 4 * RECODED_WORDS))}
       ${add.join('\n      ')}
       ;; Signed digits can carry into a window that starts at bit position bits or bits + 1, but no higher.
       ${i32('store8', element('lastBits', 'points', 1), plus(get('bits'), 1))}
-      ${i32('store', element('references', 'points'), i32('add', 'reference', i32('mul', 'i', 'referenceStep')))}
+      ${i32('store', element('references', 'points'), reference)}
       ${step('points', 1)})
     ${step('i', 1)}
     (br $scalars)))
   ${get('points')})`;
-}
-
-/** Generates `msm_collect`, which turns the digits of scalars into a batch of additions. */
-function collectKernel(): string {
-  const parameters = [
-    ...['point', 'points', 'recoded', 'references', 'lastBits', 'bitOffset', 'width', 'spacingBits', 'stored'],
-    ...['stamps', 'now', 'targets', 'operands', 'adds', 'firstReference', 'referenceStep', 'output'],
-  ];
-  const locals = ['deferred', 'half', 'top', 'last', 'bit', 'reference', 'digit', 'sign', 'slot', 'operand', 'at'];
-  const mayOverflow = (count: string): string => i32('gt_u', i32('add', count, 'stored'), BATCH);
-  // A digit can span two words.
-  const words = `(i64.load ${element('recoded', i32('add', i32('mul', 'point', RECODED_WORDS), i32('shr_u', 'bit', 5)))})`;
-  const window = `(i32.wrap_i64 (i64.shr_u ${words} (i64.extend_i32_u ${i32('and', 'bit', 31)})))`;
-  return `(func $msm_collect (export "msm_collect") ${declare('param', parameters)} (result i32) ${declare('local', locals)}
-  ${set('half', i32('shl', 1, plus(get('width'), -1)))}
-  ${set('top', plus(i32('mul', 'spacingBits', 'stored'), -1))}
-  (block $done (loop $points
-    (br_if $done ${i32('or', i32('eq', 'point', 'points'), i32('or', mayOverflow('adds'), mayOverflow('deferred')))})
-    ${set('last', i32('load8_u', element('lastBits', 'point', 1)))}
-    ${set('last', `(select ${get('last')} ${get('top')} ${i32('lt_u', 'last', 'top')})`)}
-    ${set('reference', i32('load', element('references', 'point')))}
-    ${set('bit', 'bitOffset')}
-    (block $next (loop $digits
-      (br_if $next ${i32('gt_u', 'bit', 'last')})
-      ${set('digit', i32('sub', i32('and', window, plus(i32('shl', 'half', 1), -1)), 'half'))}
-      (if ${get('digit')} (then
-        ;; The sign of a digit is unpredictable, so take the absolute value without a branch.
-        ${set('sign', i32('shr_s', 'digit', 31))}
-        ${set('slot', i32('sub', i32('xor', 'digit', 'sign'), 'sign'))}
-        ${set('operand', i32('or', 'reference', i32('shl', 'sign', 31)))}
-        ${set('at', element('stamps', 'slot'))}
-        (if ${i32('or', i32('eqz', i32('load', 'at')), i32('eq', i32('load', 'at'), 'now'))}
-          (then
-            ${step('deferred', 1)}
-            ${i32('store', element('output', 'deferred', 8), 'slot')}
-            ${i32('store offset=4', element('output', 'deferred', 8), 'operand')})
-          (else
-            ${i32('store', 'at', 'now')}
-            ${i32('store', element('targets', 'adds'), i32('add', 'firstReference', i32('mul', 'slot', 'referenceStep')))}
-            ${i32('store', element('operands', 'adds'), 'operand')}
-            ${step('adds', 1)}))))
-      ${set('bit', i32('add', 'bit', 'spacingBits'))}
-      ${set('reference', i32('add', 'reference', 'referenceStep'))}
-      (br $digits)))
-    ${step('point', 1)}
-    (br $points)))
-  ${i32('store', 'output', 'adds')}
-  ${i32('store offset=4', 'output', 'deferred')}
-  ${get('point')})`;
 }
 
 /** 2^64 divided by the golden ratio, the multiplier of Knuth's multiplicative hashing. */

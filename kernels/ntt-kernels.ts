@@ -16,7 +16,7 @@
  * twiddle factor per lane. All other stages use one twiddle factor for both lanes.
  */
 
-import { TWIDDLE_BYTES } from '../src/prover/kernels/layout-constants.ts';
+import { TWIDDLE_BYTES, TWIDDLE_ROWS } from '../src/prover/kernels/layout-constants.ts';
 import type { Arithmetic, Size } from './arithmetic.ts';
 import { get, plus, type Sizes, step } from './control.ts';
 import type { FieldOptions } from './field-kernels.ts';
@@ -135,7 +135,7 @@ const repeat = (
     ${step(counter, -1)}
     (br $${label})))`;
 
-function loops({ packBytes, lanes }: Sizes): string[] {
+function loops({ packBytes, cellBytes, lanes }: Sizes): string[] {
   const both = [step('x', packBytes), step('y', packBytes)];
   const run = (kernel: string, twiddle: boolean): string =>
     repeat('next', 'n', [call(kernel, get('x'), get('y'), ...(twiddle ? [get('w')] : [])), ...both]);
@@ -209,6 +209,18 @@ function loops({ packBytes, lanes }: Sizes): string[] {
       ['x', 't', 'r', 'n'],
       [],
       repeat('next', 'n', [call('scale', get('x'), get('t'), get('r')), step('x', packBytes)]),
+    ),
+    exported(
+      'twiddles',
+      ['at', 'stride', 't', 'r', 'powers', 'n'],
+      [],
+      repeat('next', 'n', [
+        ...Array.from({ length: TWIDDLE_ROWS }, (_, i) =>
+          call('row', plus(get('at'), i * cellBytes), get('stride'), get('t'), plus(get('powers'), i * packBytes)),
+        ),
+        `(call $fr_mul ${get('t')} ${get('t')} ${get('r')})`,
+        step('at', TWIDDLE_BYTES),
+      ]),
     ),
     exported(
       'join_row',

@@ -24,7 +24,7 @@
 
 import { POINT_SCRATCH_PACKS } from '../src/prover/kernels/layout-constants.ts';
 import type { Sizes } from './control.ts';
-import { get, plus, step } from './control.ts';
+import { get, i32, plus, set, step } from './control.ts';
 import { ADDRESSES } from './point-addition.ts';
 
 const CACHE_LINE_BYTES = 64;
@@ -121,14 +121,7 @@ export function pointFunctions(options: CurveOptions): string {
     (br_if $backward ${get('n')}))
   (i32.const 0)`;
 
-  const { adding, doubling } = options.fused ? fusedSteps(options) : composedSteps(options);
-  return `(func $${name}_accumulate (export "${name}_accumulate")
-  (param $targets i32) (param $operands i32) (param $n i32) (param $work i32) (result i32)
-  ${batch(['targets', 'operands'], adding)})
-(func $${name}_double (export "${name}_double") (param $targets i32) (param $n i32) (param $work i32) (result i32)
-  ${batch(['targets'], doubling)})
-(func $${name}_copy (export "${name}_copy") (param $targets i32) (param $operands i32) (param $n i32) (param $work i32)
-  (local.set $n (i32.div_u ${get('n')} (i32.const ${lanes})))
+  const copyPacks = `(local.set $n (i32.div_u ${get('n')} (i32.const ${lanes})))
   (block $done (loop $next
     (br_if $done (i32.eqz ${get('n')}))
     ${call('gather', x1, get('operands'), '(i32.const 0)')}
@@ -136,7 +129,34 @@ export function pointFunctions(options: CurveOptions): string {
     ${call('scatter', get('targets'), '(i32.const 0)', x1)}
     ${call('scatter', get('targets'), `(i32.const ${y})`, y1)}
     ${[step('targets', 4 * lanes), step('operands', 4 * lanes), step('n', -1)].join(' ')}
-    (br $next))))`;
+    (br $next)))`;
+
+  const { adding, doubling } = options.fused ? fusedSteps(options) : composedSteps(options);
+  return `(func $${name}_accumulate (export "${name}_accumulate")
+  (param $targets i32) (param $operands i32) (param $n i32) (param $work i32) (result i32)
+  ${batch(['targets', 'operands'], adding)})
+(func $${name}_double (export "${name}_double") (param $targets i32) (param $n i32) (param $work i32) (result i32)
+  ${batch(['targets'], doubling)})
+(func $${name}_copy (export "${name}_copy") (param $targets i32) (param $operands i32) (param $n i32) (param $work i32)
+  ${options.fused ? copyLimbs(options) : copyPacks})`;
+}
+
+/** Copies points of floating-point limbs one at a time. Negating such a point only flips the sign bits of y. */
+function copyLimbs({ parts, sizes: { cellBytes } }: CurveOptions): string {
+  const y = parts * cellBytes;
+  const moves = Array.from({ length: (2 * y) / 8 }, (_, limb) => {
+    const value = `(i64.load offset=${8 * limb} ${get('from')})`;
+    return `(i64.store offset=${8 * limb} ${get('to')} ${8 * limb < y ? value : `(i64.xor ${value} ${get('sign')})`})`;
+  });
+  return `(local $from i32) (local $to i32) (local $sign i64)
+  (block $done (loop $next
+    (br_if $done (i32.eqz ${get('n')}))
+    ${set('to', i32('shl', i32('load', 'targets'), 4))}
+    ${set('from', i32('shl', i32('load', 'operands'), 4))}
+    ${set('sign', `(i64.shl (i64.extend_i32_u ${i32('shr_u', i32('load', 'operands'), 31)}) (i64.const 63))`)}
+    ${moves.join('\n    ')}
+    ${[step('targets', 4), step('operands', 4), step('n', -1)].join(' ')}
+    (br $next)))`;
 }
 
 interface BatchSteps {

@@ -72,6 +72,9 @@ const IF_BUNDLED = {
   others: "throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });",
 };
 
+/** Shortens the code that a process or thread parses at its start. Names remain, for stack traces. */
+const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 200 };
+
 /** The function that `preserveModuleUrls` needs in a bundle. */
 const URL_OF = "const __urlOf = (path) => new URL(path, require('node:url').pathToFileURL(__filename)).href;";
 
@@ -121,6 +124,8 @@ const externalPackages = {
   name: 'external-packages',
   setup: (plugin) =>
     plugin.onResolve({ filter: /^[^./]/ }, ({ path, importer, kind }) => {
+      // A bundle loads only those of Node's modules that its code uses.
+      if (path.startsWith('node:')) return { external: true, sideEffects: false };
       const isIncluded =
         INCLUDED_PACKAGES.test(path) ||
         relative(plugin.initialOptions.absWorkingDir, importer).includes('node_modules');
@@ -181,9 +186,16 @@ async function bundleCli(root) {
   });
   async function convert(path) {
     // Imports of packages and of users' files remain, because those can be ES modules. The columns do not change.
-    const source = readFileSync(path, 'utf8').replaceAll(/\bimport(?=\("\.\/[\w-]+\.cjs"\))/g, '__load');
+    const source = readFileSync(path, 'utf8')
+      .replaceAll(/\bimport(?=\("\.\/[\w-]+\.cjs"\))/g, '__load')
+      // esbuild would export each name through two getters, although no module reassigns a name that it exports.
+      .replace(
+        /^export (\{[^}]*\});$/m,
+        (_, names) => `module.exports = ${names.replaceAll(/(\S+) as (\w+)/g, '$2: $1')};`,
+      );
     const { code, map } = await transform(source, {
       ...forNode,
+      ...COMPACT,
       format: 'cjs',
       // With this extension, a default import has the same meaning as in Node.
       sourcefile: 'chunk.mjs',
@@ -372,6 +384,8 @@ export async function bundle(root, step) {
     );
   for (const [name, entry] of Object.entries(INSTALLED_BUNDLES)) {
     await forNode(name, entry, {
+      // publint would take the shortened test helpers for an ES module.
+      ...(name !== 'testing' && COMPACT),
       banner: { js: prologue(name) },
       define: { 'Symbol.dispose': '__dispose', 'Symbol.asyncDispose': '__asyncDispose' },
       plugins: [externalPackages, preserveModuleUrls(outdir)],
@@ -381,6 +395,10 @@ export async function bundle(root, step) {
     // The embedded verifier never evaluates the default kernel URLs, which are the only use of import.meta.url.
     await forNode(name, entry, { loader: { '.wasm': 'binary' }, define: { 'import.meta.url': 'undefined' } });
   }
+  await forNode('code-cache', 'src/cli/code-cache.js', {
+    banner: { js: URL_OF },
+    plugins: [preserveModuleUrls(outdir)],
+  });
   await step('cli', () => bundleCli(root));
   await step('verifier-edge', () => bundleEdge(root));
   await step('browser-prover', () => bundleBrowserProver(root));

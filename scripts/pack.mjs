@@ -61,7 +61,6 @@ const PACKAGES = {
     modules: [
       ...PROVER_MODULES,
       'dist/bundles/browser/paths.js',
-      'dist/src/prover/artifacts/check.js',
       'dist/src/prover/backends/webgpu/host/gpu-process.js',
       'dist/src/prover/threads/child-entry.js',
       'dist/src/prover/trees/tree-thread.js',

@@ -1,6 +1,6 @@
 /** Generates the command reference from the CLI's help output. */
-import { commandName, standardArguments } from '../../src/cli/framework/parser.ts';
-import { COMMAND_SECTIONS, program } from '../../src/cli/program.ts';
+import { commandName, createParser, standardArguments } from '../../src/cli/framework/parser.ts';
+import { loadCommands } from '../../src/cli/program.ts';
 import { fenced, link, page } from './page.ts';
 import { type Entry, SharedEntries } from './shared-entries.ts';
 
@@ -106,18 +106,21 @@ export async function commandPaths(words: string[] = []): Promise<string[][]> {
 
 /** Lists the direct subcommands of a command. A caller that already has the command's `help` can pass it. */
 export async function subcommandsOf(words: readonly string[], help?: string): Promise<string[]> {
-  if (words.length === 0) return Object.values(COMMAND_SECTIONS).flatMap((commands) => commands.map(commandName));
+  if (words.length === 0) return Object.values(await loadCommands()).flatMap((commands) => commands.map(commandName));
   const block = (help ?? (await helpText(words))).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
   return [...block.matchAll(/^ {2}zkraft(?: ([a-z-]+))+/gm)].map(([, name = '']) => name);
 }
 
 /** Returns the output of `zkraft WORDS --help` on a terminal that is `columns` wide. */
 export async function helpText(words: readonly string[], columns = 100): Promise<string> {
-  const args = standardArguments(COMMAND_SECTIONS, [...words, '--help']);
+  const sections = await loadCommands();
+  const args = standardArguments(sections, [...words, '--help']);
   // Unset ZKRAFT_URL, because it would change the default that the help shows for --url.
   delete process.env.ZKRAFT_URL;
   const printed = await new Promise<string>((resolve, reject) => {
-    void program(args, columns).parse(args, {}, (error, _, output) => (error ? reject(error) : resolve(output)));
+    void createParser(sections, args, columns).parse(args, {}, (error, _, output) =>
+      error ? reject(error) : resolve(output),
+    );
   });
   return printed.trimEnd().replaceAll(/[ \t]+$/gm, '');
 }

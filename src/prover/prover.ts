@@ -7,7 +7,6 @@
 
 import { setImmediate as immediately } from 'node:timers/promises';
 import { invariant, MERKLE_DEPTH_MAX, SLOTS_MAX, ZkraftError } from '../common/core/index.ts';
-import { availableMemoryBytes } from '../common/node/index.ts';
 import {
   BATCH_WINDOW,
   type Backend,
@@ -21,10 +20,8 @@ import {
 } from './backends/backend.ts';
 import type { BadProofJson } from './backends/common-calls.ts';
 import type { ProofInput } from './backends/proof-steps.ts';
-import { type BackendChoice, loadBackend } from './backends/registry.ts';
-import { Scheduler } from './backends/scheduler.ts';
+import type { Scheduler } from './backends/scheduler.ts';
 import { type SharedCircuit, SharedCircuits } from './backends/shared-circuits.ts';
-import type { ThreadCalls } from './backends/thread-calls.ts';
 import {
   type BuildTree,
   type ResolvedItem,
@@ -36,12 +33,9 @@ import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
-import { isNativeKernel, openFile, selectKernels, selectProvingKernels } from './node/index.ts';
-import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
+import { openFile } from './node/index.ts';
 import { falseWitnessError, throwIfAborted } from './threads/errors.ts';
-import { allowManyListeners, InlineExecutor } from './threads/executor.ts';
-import { allowedThreads, checkThreads } from './threads/thread-count.ts';
-import { ThreadPool } from './threads/thread-pool.ts';
+import { allowManyListeners } from './threads/executor.ts';
 import type {
   BadProof,
   BatchItem,
@@ -67,95 +61,8 @@ import type {
 import { DEFAULT_CIRCUITS_MAX } from './types.ts';
 import { cloneableInput } from './witness/input.ts';
 
-/** Number of threads that start with the prover. A first proof computes its witness and loads its key at once. */
-const THREADS_MIN = 2;
-/** Default of `ProverSettings.queueMax`. */
-const QUEUE_MAX = 1024;
 /** Timeout for verification. Verification is fast, so the timeout mainly limits time in the queue. */
 const VERIFY_TIMEOUT_MS = 60_000;
-
-export interface ProverConfig extends ProverSettings {
-  /**
-   * Default: `auto`, which means `wasm`. The prover never substitutes another backend for one that cannot start.
-   * `webgpu` is experimental.
-   */
-  readonly backend?: BackendChoice;
-}
-
-/**
- * Creates a prover and starts its threads. Rejects with `backend_unavailable` or `config_invalid`. Close the prover to
- * free its memory; idle threads do not prevent the process from exiting.
- *
- * @example
- * const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
- * const prover = await createProver();
- * const { proof, publicSignals } = await prover.prove(circuit, { a: 6n });
- * console.log(await prover.verify(circuit.verificationKey, proof, publicSignals)); // true
- * await prover.close();
- */
-export function createProver(config: ProverConfig = {}): Promise<Prover> {
-  return createProverOn(startThreads, config);
-}
-
-/** Like `createProver`, on the threads that `start` returns, which a simulation can replace. */
-export async function createProverOn(start: typeof startThreads, config: ProverConfig): Promise<Prover> {
-  const { threads: count = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = DEFAULT_CIRCUITS_MAX } = config;
-  checkThreads(count);
-  const { tableBytesMax = 0, memoryBytesMax = defaultMemoryBytes() } = config;
-  for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax })) {
-    if (!Number.isInteger(value) || value < 0) {
-      throw new ZkraftError('config_invalid', `${field} is ${value}; it must be a non-negative integer`, { field });
-    }
-  }
-  if (!Number.isInteger(circuitsMax) || circuitsMax < 1) {
-    throw new ZkraftError('config_invalid', `circuitsMax is ${circuitsMax}; it must be a positive integer`, {
-      field: 'circuitsMax',
-    });
-  }
-  const { hasSpareThread = false } = config;
-  const settings = { ...config, circuitsMax, queueMax };
-  const { name, module } = await loadBackend(config.backend ?? 'auto');
-  if (isNativeKernel(config.kernel) && !module.provesWithKernels)
-    config.onWarning?.(`the kernel is ${config.kernel}, which the ${name} backend does not use`);
-  const select = module.provesWithKernels ? selectProvingKernels : selectKernels;
-  const kernels = module.usesKernels === false ? undefined : await select(config.kernel);
-  const threads = await start(
-    count,
-    queueMax,
-    { kernels, rewriteCalculators: config.rewriteCalculators },
-    hasSpareThread,
-  );
-  const scheduler = new Scheduler(threads, { queueMax, memoryBytesMax, hasSpareThread });
-  try {
-    const context = { settings, threads, kernels, scheduler };
-    const tier = module.provesWithKernels ? kernels?.tier : undefined;
-    const backend = await module.create(context);
-    return new PooledProver(name, backend, { tier, ...context });
-  } catch (error) {
-    await threads.close();
-    throw error;
-  }
-}
-
-/** Returns the default of `ProverSettings.memoryBytesMax`. */
-function defaultMemoryBytes(): number {
-  const bytes = availableMemoryBytes();
-  return Math.max(Math.min(bytes, 2 ** 32), Math.floor(0.75 * bytes));
-}
-
-/** Creates a pool of up to `threads` proving threads. With 0, calls run on the calling thread. */
-export async function startThreads(
-  threads: number,
-  queueMax: number,
-  data: ProvingThreadData,
-  hasSpareThread = false,
-): Promise<ProvingThreads<ThreadCalls>> {
-  const shared = new Map<number, unknown>();
-  if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data, shared), shared, queueMax });
-  // The bundle's entry point serves the handlers of `createProvingCalls` in src/prover/proving-thread.ts.
-  const file = new URL('../../bundles/proving-thread.cjs', import.meta.url);
-  return new ThreadPool({ file, threads, threadsMin: THREADS_MIN, hasSpareThread, queueMax, workerData: data });
-}
 
 export class PooledProver implements Prover {
   readonly backend: string;

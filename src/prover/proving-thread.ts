@@ -1,5 +1,6 @@
 /** Entry point of a proving thread. Connects the backends' calls to the witness generators of the built-in circuits. */
 import './node/disk-files.ts';
+import { runFileCheck } from './artifacts/check.ts';
 import { createThreadCalls, type ThreadCalls, type WasmThreadData } from './backends/thread-calls.ts';
 import { builtInWitnesses } from './circuits/witnesses.ts';
 import { type SharedValues, serveCalls } from './threads/calls.ts';
@@ -19,4 +20,7 @@ export function createProvingCalls(
   return createThreadCalls(kernels, witnesses, shared);
 }
 
-export default serveCalls(createProvingCalls);
+/** A pool without data only checks the files of a circuit. */
+export default serveCalls((data: ProvingThreadData | undefined, shared): object =>
+  data ? createProvingCalls(data, shared) : { 'check-files': runFileCheck },
+);

@@ -25,9 +25,9 @@ export {
   type PinnedCircuit,
 } from './artifacts/index.ts';
 export { type PlannedLink, type ProvedLink, proveTransition } from './circuits/transition/index.ts';
+export { createProver, type ProverConfig } from './create-prover.ts';
 export { parsePublicSignals } from './formats/index.ts';
 export { type BuildOptions, type GrowOptions, MerkleTree, type TreeEdit } from './merkle-tree.ts';
-export { createProver, type ProverConfig } from './prover.ts';
 export {
   applyBeacon,
   type CeremonyOptions,

@@ -2,12 +2,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { selectCommand } from '../../src/cli/framework/command.ts';
-import { program } from '../../src/cli/program.ts';
+import { createParser } from '../../src/cli/framework/parser.ts';
+import { loadCommands } from '../../src/cli/program.ts';
+
+const sections = await loadCommands();
 
 /** Parses a command line without running it. Two quotes stand for an empty word. */
 function select(line: string) {
   const args = line.split(' ').map((word) => word.replace('""', ''));
-  return selectCommand(program(args), args);
+  return selectCommand(createParser(sections, args), args);
 }
 
 function assertRejected(cases: Readonly<Record<string, string | undefined>>): void {

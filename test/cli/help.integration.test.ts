@@ -4,11 +4,12 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
 import { standardArguments } from '../../src/cli/framework/parser.ts';
-import { COMMAND_SECTIONS } from '../../src/cli/program.ts';
-import { TUNING_NOTES } from '../../src/common/index.ts';
+import { loadCommands } from '../../src/cli/program.ts';
+import { TUNING_NOTES, VERSION } from '../../src/common/index.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
 import { callCli } from '../support/cli.ts';
 
+const COMMAND_SECTIONS = await loadCommands();
 const SCREEN_LINES = 40;
 /** The CLI itself, the tables of backends and benchmarks, and the search for a local network. */
 const LIGHT_MODULES =
@@ -132,7 +133,10 @@ test('--help-all without --help prints the help instead of running the command',
 });
 
 test('the command definitions load no service, prover or network library until a command runs', () => {
-  const modules = new Set([new URL('../../src/cli/program.js', import.meta.url).href]);
+  const program = new URL('../../src/cli/program.js', import.meta.url);
+  const definitions = readFileSync(program, 'utf8').match(/(?<=import\(["'])\.\/(commands|framework)\/[^"']+/g) ?? [];
+  assert.equal(definitions.length, Object.values(COMMAND_SECTIONS).flat().length + 1);
+  const modules = new Set([program.href, ...definitions.map((path) => new URL(path, program).href)]);
   const packages = new Set<string>();
   for (const module of modules) {
     assert.match(module.split('/dist/').at(-1) ?? '', LIGHT_MODULES);
@@ -143,4 +147,10 @@ test('the command definitions load no service, prover or network library until a
     }
   }
   assert.deepEqual([...packages].sort(), ['yargs/yargs']);
+});
+
+test('--version prints the version, alone or beside another option', async () => {
+  for (const args of [['--version'], ['--json', '--version']]) {
+    assert.equal((await callCli(args)).stdout, `${VERSION}\n`, args.join(' '));
+  }
 });

@@ -43,7 +43,7 @@ export async function makeProofs(): Promise<Proofs> {
   const verifier = await createProver({ backend: 'wasm', threads: 1 });
   const circuit = keys.circuits.get(DEPTH);
   if (circuit === undefined) throw new Error(`no keys were generated for depth ${DEPTH}`);
-  const key = [circuit.digest, String(LEAVES), await codeDigest('src/prover/prover.ts')];
+  const key = [circuit.digest, String(LEAVES), await codeDigest('src/prover/create-prover.ts')];
   const result = await cachedFixture(key, () =>
     verifier.proveMerkle(circuit, { leaves: LEAVES, leafIndex: 1, depth: DEPTH, externalHash: 0n }),
   );

@@ -198,7 +198,7 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     const outsideBundle = commandModules.filter((name) => !name.startsWith('dist/bundles/cli/'));
     assert.deepEqual(
       outsideBundle.filter((name) => name.startsWith('dist/') || dependencies.split(',').includes(name)),
-      ['dist/src/cli/bundle.js', 'dist/src/cli/main.js', 'piscina', 'yargs'],
+      ['dist/bundles/code-cache.cjs', 'dist/src/cli/bundle.js', 'dist/src/cli/main.js', 'piscina', 'yargs'],
     );
   });
 

@@ -37,8 +37,10 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['browser'],
     ['index.ts', 'internal.ts', 'verifier'],
     ['standalone.ts', 'validation'],
+    ['create-prover.ts'],
     ['prover.ts', 'setup'],
-    ['proving-thread.ts', 'merkle-tree.ts', 'sparse-tree.ts', 'artifacts'],
+    ['proving-thread.ts'],
+    ['merkle-tree.ts', 'sparse-tree.ts', 'artifacts'],
     ['circuits'],
     ['trees'],
     ['backends'],
@@ -189,7 +191,7 @@ describe('imports', () => {
       importers.map(({ path }) => path),
       ['src/cli/commands/bench.ts'],
     );
-    // Every CLI process loads these modules.
+    // The help of the CLI loads these modules.
     const isShared = (path = ''): boolean => /^bench\/(harness\/|(index|options)\.ts)/.test(path);
     const loaded = files
       .filter(({ path }) => isShared(path))

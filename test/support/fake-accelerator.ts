@@ -17,10 +17,11 @@ import { MSM_RESULT_BYTES } from '../../src/prover/backends/webgpu/assist-calls.
 import { WebGpuBackend } from '../../src/prover/backends/webgpu/backend.ts';
 import type { MsmDevice } from '../../src/prover/backends/webgpu/gpu-proving.ts';
 import { G1 } from '../../src/prover/bn254/index.ts';
+import { startThreads } from '../../src/prover/create-prover.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
 import { g1Of, g2Of, type PlainPoint } from '../../src/prover/msm/index.ts';
 import { selectKernels } from '../../src/prover/node/index.ts';
-import { PooledProver, startThreads } from '../../src/prover/prover.ts';
+import { PooledProver } from '../../src/prover/prover.ts';
 import type { Prover } from '../../src/prover/types.ts';
 
 export class FakeAccelerator implements MsmDevice {
@@ -100,7 +101,7 @@ export async function proverOnDevice(
   forceGpu = true,
 ): Promise<Prover> {
   const selected = await selectKernels('auto');
-  const threads = await startThreads(threadCount, 1_000, { kernels: selected });
+  const threads = await startThreads(threadCount, 1_000, async () => ({ kernels: selected }));
   const scheduler = new Scheduler(threads, { queueMax: 1_000, memoryBytesMax: 2 ** 32 });
   const cpu = new WasmBackend({ selected, circuitsMax: 8 }, threads, scheduler);
   const settings = { forceGpu, queueMax: 1_000, onWarning: (message: string) => warnings.push(message) };

@@ -4,7 +4,7 @@ import type { ProvingThreads } from '../../src/prover/backends/backend.ts';
 import type { ThreadCalls } from '../../src/prover/backends/thread-calls.ts';
 import type { HostOptions } from '../../src/prover/backends/wasm/index.ts';
 import type { SliceOutcome, SliceRequest } from '../../src/prover/backends/wasm/slice.ts';
-import { createProverOn, type ProverConfig, startThreads } from '../../src/prover/prover.ts';
+import { createProverOn, type ProverConfig, startThreads } from '../../src/prover/create-prover.ts';
 import type { Call, CallOptions } from '../../src/prover/threads/index.ts';
 import type { Prover, ProveStage } from '../../src/prover/types.ts';
 

@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { setFlagsFromString } from 'node:v8';
 import type { Argv } from 'yargs';
 import {
   AbortScope,
@@ -151,12 +152,19 @@ export const prove = defineCommand(
     if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
     const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
     const timeoutMs = timeoutOf(argv);
-    const { createProver } = await import('../../prover/internal.ts');
-    // Create the prover first, so that its threads start while the main thread opens the circuit.
-    await using prover = await createProver(proverConfig(argv, context.terminal));
-    const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
+    const { createProver } = await import('../../prover/create-prover.ts');
+    // The prover's threads start while this thread opens the circuit. If they cannot, key generation stops.
+    const config = proverConfig(argv, context.terminal);
+    const starting = createProver(config);
+    const scope = new AbortScope(context.signal);
+    starting.catch((error) => scope.abort(error));
+    const preparing = (hasInput ? circuitProof : merkleProof)(argv, { ...context, signal: scope.signal });
+    await Promise.allSettled([preparing]).finally(() => scope.release());
+    await using prover = await starting;
+    const { circuit, start } = await preparing;
     const tests = await checkProofFiles(argv, context, circuit);
     const progress = context.terminal.progress('Proving');
+    optimizeLess();
     const result = await start(prover, {
       timeoutMs,
       signal: context.signal,
@@ -164,8 +172,13 @@ export const prove = defineCommand(
         progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
       onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
     });
+    // The threads end while the files are written. `await using` waits for that, and reports a failure.
+    prover.close().catch(() => {});
+    const { exportedKey } = await import('../../prover/artifacts/index.ts');
+    // The result is the same without the kernels, which may be unavailable or lack the address space for a second memory.
+    const key = await exportedKey(circuit.verificationKey, config.kernel).catch(() => circuit.verificationKey);
     const out = await writeProofFiles(argv.out, tests, {
-      'verification_key.json': jsonText(circuit.verificationKey),
+      'verification_key.json': jsonText(key),
       [`${PROOF_INFO}.json`]: jsonText({ circuit_id: circuit.circuitId }),
       'proof.json': jsonText(result.proof),
       'public.json': jsonText(result.publicSignals),
@@ -191,6 +204,17 @@ export const prove = defineCommand(
     return 0;
   },
 );
+
+/**
+ * Makes V8 optimize only code that runs for long. For a small circuit, it would spend a tenth of the command on a witness
+ * calculator and on loops that have ended by then. Call this after the threads have started, which a flag would slow, and
+ * after the kernels have been compiled, so that they keep the default.
+ */
+function optimizeLess(): void {
+  setFlagsFromString('--wasm-tiering-budget=50000000');
+  // Later versions have no such flag, and are less eager.
+  if (process.versions.v8.startsWith('11.')) setFlagsFromString('--interrupt-budget=700000');
+}
 
 const timeoutOf = ({ timeout }: Args): number | undefined =>
   timeout === undefined ? undefined : parseDurationMs(timeout, 'timeout');
@@ -311,7 +335,7 @@ async function openCustomCircuit(argv: Args, context: CommandContext): Promise<C
     throw usageError(message, flag);
   }
   if (allowInsecureKey) context.terminal.warn(INSECURE_KEY_WARNING);
-  const { circuitFromFiles } = await import('../../prover/internal.ts');
+  const { circuitFromFiles } = await import('../../prover/artifacts/index.ts');
   return await circuitFromFiles({
     wasm: wasm && (await plainPath(wasm, 'wasm', context)),
     zkey: await plainPath(zkey as string, 'zkey', context),
@@ -320,17 +344,18 @@ async function openCustomCircuit(argv: Args, context: CommandContext): Promise<C
 }
 
 async function readInput(file: string): Promise<CircuitInput> {
-  const { merkleInput, pathFromJson, sparseInput, sparsePathFromJson } = await import('../../prover/internal.ts');
   const input = await readJson(file, 'input');
   if (input === null || typeof input !== 'object' || Array.isArray(input)) {
     throw new ZkraftError('invalid_input', '--input must contain a JSON object that maps signal names to values', {
       field: 'input',
     });
   }
+  if (!('success' in input)) return input as CircuitInput;
+  const { merkleInput, pathFromJson, sparseInput, sparsePathFromJson } = await import('../../prover/internal.ts');
   // A saved path or lookup stands for the signals of its built-in circuit, as exported by `circuits export`.
-  const lookup = 'success' in input ? sparsePathFromJson(input) : undefined;
+  const lookup = sparsePathFromJson(input);
   if (lookup) return sparseInput(lookup, 0n);
-  const isPath = ['success', 'leaf_index', 'siblings', 'path_indices'].every((name) => name in input);
+  const isPath = ['leaf_index', 'siblings', 'path_indices'].every((name) => name in input);
   const path = isPath ? pathFromJson(input) : undefined;
   return path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
 }

@@ -38,6 +38,16 @@ export function parse(sections: CommandSections, args: readonly string[]): Parse
   }
 }
 
+/** Like `parse`, but returns undefined instead of printing an error, whose advice can depend on other commands. */
+export function parseIfValid(sections: CommandSections, args: readonly string[]): Parsed | undefined {
+  try {
+    checkFileNames(args);
+    return selectCommand(createParser(sections, args), args);
+  } catch {
+    return undefined;
+  }
+}
+
 /**
  * Builds the parser for one invocation. `args` excludes the program name, and `columns` is the width of the help text.
  * Run it with `selectCommand`, unless the arguments ask for help: a command's handler leaves the parser by throwing.
@@ -100,18 +110,19 @@ export function createParser(
 const complete: FallbackCompletionFunction = (current, _, filter, done) =>
   filter((_error, words = []) => done(words.filter((word) => current.startsWith('-') || !word.startsWith('-'))));
 
+/** Replaces `-h` with `--help`, and `worker status` with `status --worker`. */
+export function withoutAliases(args: readonly string[]): string[] {
+  const words = args.map((word) => (word === '-h' ? '--help' : word));
+  if (words[0] !== 'worker' || words[1] !== 'status') return words;
+  return ['status', '--worker', ...words.slice(2).map((word) => word.replace(/^--data-dir/, '--dir'))];
+}
+
 /**
- * Replaces `-h` and the command or subcommand `help` with `--help`, the subcommand `list` with `ls`, and `worker status`
- * with `status --worker`. The positional arguments of a command can be `help` or `list`, and are not replaced.
+ * Like `withoutAliases`, and also replaces the command or subcommand `help` with `--help`, and the subcommand `list`
+ * with `ls`. The positional arguments of a command can be `help` or `list`, and are not replaced.
  */
 export function standardArguments(sections: CommandSections, args: readonly string[]): string[] {
-  if (args[0] === 'worker' && args[1] === 'status')
-    return standardArguments(sections, [
-      'status',
-      '--worker',
-      ...args.slice(2).map((word) => word.replace(/^--data-dir/, '--dir')),
-    ]);
-  const argv = args.map((word) => (word === '-h' ? '--help' : word));
+  const argv = withoutAliases(args);
   const chain = commandChain(Object.values(sections).flat(), argv);
   if (positionalsOf(chain.at(-1)).length === 0) {
     if (argv[chain.length] === 'help')

@@ -100,10 +100,11 @@ function handleOutputErrors(): void {
 }
 
 /** Runs a command that owns the process: signals interrupt it, and the process exits with its code. */
-export async function runAsProcess(parsed: Parsed): Promise<void> {
+export async function runAsProcess(parse: () => Promise<Parsed>): Promise<void> {
   handleOutputErrors();
+  const parsed = await parse();
   if (typeof parsed === 'number') {
-    process.exitCode = parsed;
+    process.exitCode ||= parsed;
     return;
   }
   role = 'command';

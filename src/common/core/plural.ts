@@ -1,3 +1,5 @@
+import { formatNumber } from './units.ts';
+
 /** Formats a count with its noun, as in `1 leaf` and `1,024 leaves`. */
 export const plural = (count: number, one: string, many = `${one}s`): string =>
-  `${count.toLocaleString('en')} ${count === 1 ? one : many}`;
+  `${formatNumber(count)} ${count === 1 ? one : many}`;

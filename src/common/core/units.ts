@@ -1,10 +1,15 @@
 /** Formats sizes and durations for people, each in a suitable unit. */
 
+/** Formats a number as in `1,024.5`. The first use of `Intl` would add a tenth to the time of a short command. */
+export const formatNumber = (value: number): string =>
+  String(Number(value.toFixed(6))).replace(/\d+/, (digits) => digits.replace(/\B(?=(\d{3})+$)/g, ','));
+
+const withThreeDigits = (value: number): string => formatNumber(Number(value.toPrecision(3)));
+
 /** Formats a size with three significant digits, as in `512 B` and `1.25 MiB`. */
 export function formatBytes(bytes: number): string {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  const value = (bytes / 1024 ** power).toLocaleString('en', { maximumSignificantDigits: 3 });
-  return `${value} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+  return `${withThreeDigits(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
 }
 
 /** Returns the unit in which a duration is displayed, and the length of that unit. */
@@ -17,5 +22,5 @@ export function timeUnitOf(ms: number): readonly [name: string, ms: number] {
 /** Formats a duration for a person, with three significant digits, as in `81 ms`, `15.9 s` and `3.47 min`. */
 export function formatMs(ms: number): string {
   const [unit, unitMs] = timeUnitOf(ms);
-  return `${(ms / unitMs).toLocaleString('en', { maximumSignificantDigits: 3 })} ${unit}`;
+  return `${withThreeDigits(ms / unitMs)} ${unit}`;
 }

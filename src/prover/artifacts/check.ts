@@ -1,4 +1,4 @@
-/** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
+/** Checks that the files of a stored circuit belong together. check-thread.ts runs this work in a thread. */
 import { ZkraftError } from '../../common/core/index.ts';
 import { checkKeyPoints } from '../backends/wasm/backend.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
@@ -6,7 +6,6 @@ import { parseWireNames } from '../circuits/wire-names.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { loadKernelModule } from '../node/index.ts';
-import { runInChild } from '../threads/child.ts';
 import type { WireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 
@@ -41,22 +40,10 @@ const SIMD_PROBE = Uint8Array.of(
   ...[10, 8, 1, 6, 0, 65, 0, 253, 15, 11],
 );
 
-/** Timeout for checking one circuit, which can take minutes for a large key if all points are checked. */
-const CHECK_TIMEOUT_MS = 1_800_000;
-
 /**
  * Validates the header of the proving key and checks that all files belong to the same circuit. Rejects with
  * `zkey_invalid`, `key_refused`, `circuit_wasm_invalid`, `vkey_invalid` or `artifact_corrupt` (mismatched wire names).
- * Cancellation, timeouts and thread crashes are reported as in `runInChild`.
  */
-export function checkCircuitFiles(files: CircuitFiles, signal?: AbortSignal): Promise<CheckedFiles> {
-  return runInChild<typeof runFileCheck>(
-    { moduleUrl: import.meta.url, exportName: 'runFileCheck', args: files },
-    { child: 'thread', activity: 'the check of the circuit files', signal, timeoutMs: CHECK_TIMEOUT_MS },
-  );
-}
-
-/** Implements `checkCircuitFiles` inside its thread. */
 export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }: CircuitFiles): Promise<CheckedFiles> {
   const key = openZkey(zkey);
   // The reference for a built-in generator is circom's calculator as it was compiled.

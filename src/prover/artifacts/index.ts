@@ -1,9 +1,11 @@
 /** Circuit artifacts: manifests, content-addressed stores and validated loading. */
 
 export { CacheSpaceError, isCacheSpaceCode } from './cache-space.ts';
-export { type CheckedFiles, type CircuitFiles, checkCircuitFiles } from './check.ts';
+export type { CheckedFiles, CircuitFiles } from './check.ts';
+export { checkCircuitFiles } from './check-thread.ts';
 export { estimateCost, witnessBytesMax } from './cost.ts';
 export { openDirectoryArtifacts } from './directory.ts';
+export { exportedKey } from './export-key.ts';
 export {
   type CircuitFromFilesOptions,
   circuitFromFiles,

@@ -3,7 +3,7 @@
  * time, because a running call holds its own reference to the buffers. A key on disk is not copied.
  */
 import { LRUCache } from 'lru-cache';
-import { isOnDisk, openZkey, type ZkeyFile } from '../formats/index.ts';
+import { isOnDisk, normalizeVerificationKey, openZkey, type ZkeyFile } from '../formats/index.ts';
 import type { CircuitArtifacts, WireMap, WitnessLimits } from '../types.ts';
 
 /** A circuit in a form that can be sent to a thread without copying its files. */
@@ -62,7 +62,8 @@ async function share(circuit: CircuitArtifacts): Promise<SharedCircuit> {
     digest,
     circuitId,
     owner,
-    verificationKey,
+    // In this form, the key lacks `vk_alphabeta_12`, and a thread's verifier prepares it once for all uses.
+    verificationKey: normalizeVerificationKey(verificationKey),
     ...(wireMap ? { wireMap } : {}),
     key: openZkey(isOnDisk(zkey) ? zkey : new Uint8Array(await shareBytes(zkey))),
     ...(wasm ? { wasm: await shareBytes(wasm) } : {}),

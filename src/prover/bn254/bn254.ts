@@ -62,6 +62,8 @@ export function twistFrobenius(p: G2Point): G2Point {
  * with a faster one, which must be correct for every point of the twist.
  */
 export function isInG2(p: G2Point, multiply = G2.multiply): boolean {
+  // The point gamma of most keys is the generator.
+  if (G2.equals(p, G2.generator)) return true;
   if (!G2.isOnCurve(p)) return false;
   const xp = multiply(p, BN_X);
   const first = twistFrobenius(xp);

@@ -29,10 +29,7 @@ function lineAt(t: Finite<Fq2Element>, slope: Fq2Element, p: Finite<bigint>): Fq
 }
 
 /** Returns the slope of the line through `t` and `s` (the tangent if they are equal) and the sum of the two points. */
-export function lineThrough(
-  t: Finite<Fq2Element>,
-  s: Finite<Fq2Element>,
-): { slope: Fq2Element; sum: Finite<Fq2Element> } {
+function lineThrough(t: Finite<Fq2Element>, s: Finite<Fq2Element>): { slope: Fq2Element; sum: Finite<Fq2Element> } {
   const same = Fq2.equals(t.x, s.x);
   if (same && !Fq2.equals(t.y, s.y)) throw new RangeError('the G2 operand of the pairing is not of order r');
   const numerator = same ? Fq2.scale(Fq2.square(t.x), 3n) : Fq2.sub(s.y, t.y);

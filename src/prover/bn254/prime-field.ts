@@ -67,27 +67,51 @@ export function batchInverse<T>(F: Field<T>, values: readonly T[]): T[] {
   return inverses;
 }
 
+/** Number of leading bits from which `inverseModulo` derives quotients. Sums of such numbers are exact as doubles. */
+const LEADING_BITS = 50;
+
 /**
- * Returns the inverse of `a` modulo `modulus`, with which it must share no factor. Uses the extended Euclidean
- * algorithm, which is about ten times faster than computing a^(modulus - 2) for a prime.
+ * Returns the inverse of `a` modulo `modulus`, with which it must share no factor. Uses Lehmer's form of the extended
+ * Euclidean algorithm (Knuth, TAOCP 4.5.2, algorithm L), which finds about 14 quotients at a time without BigInts.
  */
 export function inverseModulo(a: bigint, modulus: bigint): bigint {
   if (a === 0n) throw new RangeError('zero has no inverse');
   let r0 = modulus;
-  let r1 = a;
+  let r1 = a % modulus;
   let t0 = 0n;
   let t1 = 1n;
   while (r1 !== 0n) {
-    const quotient = r0 / r1;
-    // Swapping by destructuring would be several times slower until V8 has optimized this function.
-    const r2 = r0 - quotient * r1;
-    const t2 = t0 - quotient * t1;
-    r0 = r1;
-    r1 = r2;
-    t0 = t1;
-    t1 = t2;
+    const shift = BigInt(Math.max(0, Math.ceil(Math.log2(Number(r0))) - LEADING_BITS));
+    const [m00, m01, m10, m11] = commonSteps(Number(r0 >> shift), Number(r1 >> shift)) ?? [0n, 1n, 1n, -(r0 / r1)];
+    [r0, r1] = [m00 * r0 + m01 * r1, m10 * r0 + m11 * r1];
+    [t0, t1] = [m00 * t0 + m01 * t1, m10 * t0 + m11 * t1];
   }
   return t0 < 0n ? t0 + modulus : t0;
+}
+
+/** Returns the matrix of the Euclidean steps that all pairs with these leading bits have in common, if there are any. */
+function commonSteps(leading0: number, leading1: number): readonly [bigint, bigint, bigint, bigint] | undefined {
+  let x = leading0;
+  let y = leading1;
+  let m00 = 1;
+  let m01 = 0;
+  let m10 = 0;
+  let m11 = 1;
+  while (y + m10 !== 0 && y + m11 !== 0) {
+    const quotient = Math.floor((x + m00) / (y + m10));
+    if (quotient !== Math.floor((x + m01) / (y + m11))) break;
+    // Swapping by destructuring would be several times slower until V8 has optimized this function.
+    const rest = x - quotient * y;
+    const m20 = m00 - quotient * m10;
+    const m21 = m01 - quotient * m11;
+    x = y;
+    y = rest;
+    m00 = m10;
+    m01 = m11;
+    m10 = m20;
+    m11 = m21;
+  }
+  return m01 === 0 ? undefined : [BigInt(m00), BigInt(m01), BigInt(m10), BigInt(m11)];
 }
 
 function createPrimeField(modulus: bigint): PrimeField {

@@ -22,7 +22,14 @@ import {
   writeWitness,
 } from '../backends/wasm/groth16/core.ts';
 import type { CircuitInput, KeyPolicy, ProofClaim } from '../claims.ts';
-import { type DiskFile, openZkey, type VerificationKey, type Witness, type ZkeyFile } from '../formats/index.ts';
+import {
+  type DiskFile,
+  normalizeVerificationKey,
+  openZkey,
+  type VerificationKey,
+  type Witness,
+  type ZkeyFile,
+} from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { admitVerificationKey, checkVerificationKey } from '../formats/verification-key.ts';
 import { WORDS_BYTES } from '../kernels/core.ts';
@@ -118,7 +125,7 @@ export function leadCalls({ kernels, regions, verifier }: WorkerKernels) {
       const key = keyOf(id);
       key.quotient ??= loadQuotient(key.plan.key);
       if (key.verificationKey === undefined) {
-        const contained = checkKeyHeader(key.plan.key, { allowInsecureKey: true, omitsAlphaBeta: true });
+        const contained = normalizeVerificationKey(checkKeyHeader(key.plan.key, { allowInsecureKey: true }));
         requireMatchingHeader(verifier, key.plan.key, contained);
         key.verificationKey = contained;
       }

@@ -4,9 +4,9 @@
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
 import { type Groth16Proof, ZkraftError } from '../../common/core/index.ts';
+import { createProver } from '../create-prover.ts';
 import { type BinaryFile, isOnDisk, parseWtns, readRange, witnessValue } from '../formats/index.ts';
 import { type KernelChoice, openFile } from '../node/index.ts';
-import { createProver } from '../prover.ts';
 import type { CircuitArtifacts, CircuitInput, IntegerLike, ProofLike, VerificationKeyLike } from '../types.ts';
 import { runWithLog } from '../validation/circuit-log.ts';
 import { createVerifier } from '../verifier/node.ts';
@@ -36,7 +36,8 @@ const sharedProver = lazily(async () =>
 );
 
 async function prepare({ admitInsecureKey, onStage }: Call, zkey: ZKArtifact, wasm?: ZKArtifact) {
-  const [circuit, prover] = await Promise.all([cachedCircuit(zkey, wasm), sharedProver()]);
+  // The prover's threads start while the circuit is opened.
+  const [prover, circuit] = await Promise.all([sharedProver(), (async () => await cachedCircuit(zkey, wasm))()]);
   if (isInsecure(circuit.verificationKey)) admitInsecureKey();
   return { circuit, prover, options: { timeoutMs: TIMEOUT_MS, onStage } };
 }

@@ -28,8 +28,6 @@ function fail(field: string, reason: string, remedy?: string): never {
 export interface KeyCheckOptions extends KeyPolicy {
   /** The verification key that the proving key must contain. */
   readonly verificationKey?: VerificationKey | undefined;
-  /** @internal Omits `vk_alphabeta_12` from the result, which saves time. */
-  readonly omitsAlphaBeta?: boolean;
 }
 
 /**
@@ -38,7 +36,7 @@ export interface KeyCheckOptions extends KeyPolicy {
  */
 export function checkKeyHeader({ file, header, ranges }: ZkeyFile, options: KeyCheckOptions = {}): VerificationKey {
   const sections = { ic: readRange(file, ranges.ic) };
-  const contained = verificationKeyOf({ header, sections }, 'key_refused', options.omitsAlphaBeta);
+  const contained = verificationKeyOf({ header, sections }, 'key_refused');
   if (options.allowInsecureKey !== true) checkVerificationKey(contained);
   if (options.verificationKey !== undefined) requireEqual(contained, options.verificationKey);
   return contained;
@@ -76,10 +74,10 @@ function checkG1MatchesG2({ header }: Zkey): void {
  * omit vk_alphabeta_12.
  */
 function requireEqual(contained: VerificationKey, given: VerificationKey): void {
-  for (const [field, value] of Object.entries(contained)) {
-    const other = (given as unknown as Readonly<Record<string, unknown>>)[field];
+  for (const field of Object.keys(contained) as (keyof VerificationKey)[]) {
+    const other = given[field];
     if (field === 'vk_alphabeta_12' && other === undefined) continue;
-    if (JSON.stringify(other) !== JSON.stringify(value)) {
+    if (JSON.stringify(other) !== JSON.stringify(contained[field])) {
       fail(field, 'of the verification key does not match the proving key', 'use two keys from the same setup');
     }
   }

@@ -502,12 +502,12 @@ function startsWithDelta(folded: Uint8Array, { delta1 }: ZkeyHeader): boolean {
 
 /**
  * Extracts the verification key from the header and IC section of a parsed zkey. Throws `headerCode` if a point of the
- * header is invalid, and otherwise `zkey_invalid`. `vk_alphabeta_12` takes a pairing in BigInt, and no verifier needs it.
+ * header is invalid, and otherwise `zkey_invalid`. `vk_alphabeta_12` takes a pairing in BigInt, and no verifier needs it,
+ * so it is computed when it is first read.
  */
 export function verificationKeyOf(
   { header, sections }: { header: ZkeyHeader; sections: Pick<ZkeySections, 'ic'> },
   headerCode: ErrorCode = 'zkey_invalid',
-  omitsAlphaBeta = false,
 ): VerificationKey {
   checkHeaderPoints(header, headerCode);
   checkG1Points('ic', sections.ic, 'zkey_invalid');
@@ -527,10 +527,13 @@ export function verificationKeyOf(
       vk_delta_2: g2Of(header.delta2, 'delta2'),
       IC: ic,
     });
-    if (omitsAlphaBeta) return key;
     const { IC, ...rest } = key;
+    let alphaBeta: unknown;
     // Use snarkjs's field order, so that both tools serialize the key identically.
-    return { ...rest, vk_alphabeta_12: pairingValueToJson(pairing(header.alpha1, header.beta2)), IC };
+    return Object.defineProperty({ ...rest, vk_alphabeta_12: alphaBeta, IC }, 'vk_alphabeta_12', {
+      get: () => (alphaBeta ??= pairingValueToJson(pairing(header.alpha1, header.beta2))),
+      set: (value) => (alphaBeta = value),
+    });
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (error.code !== 'vkey_invalid') throw error;

@@ -6,9 +6,12 @@ export {
   BATCH,
   FIELD_CELL_STRIDE,
   POINT_SCRATCH_PACKS,
+  QUEUE_MAX,
   RECODED_WORDS,
   RESERVED_BYTES,
+  SLOT_STATE,
   TWIDDLE_BYTES,
+  TWIDDLE_ROWS,
   WORDS_BYTES,
 } from './layout-constants.ts';
 export { MemoryRegions, wipeMemory } from './memory-regions.ts';

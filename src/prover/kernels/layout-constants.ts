@@ -48,14 +48,40 @@ export const POINT_SCRATCH_PACKS = 40;
  */
 export const BATCH = 1024;
 
+/** Maximum number of additions that wait for a later batch. */
+export const QUEUE_MAX = 4096;
+
+/**
+ * The 32-bit words in which a `SlotBatch` and its `SlotQueue` share their state with the kernels: the number of the
+ * pending batch, the lengths of the three lists, the addresses of the arrays, and the references of the slots.
+ */
+export const SLOT_STATE = [
+  'now',
+  'adds',
+  'copies',
+  'queued',
+  'stamps',
+  'targets',
+  'operands',
+  'copyTargets',
+  'copyOperands',
+  'queuedSlots',
+  'queuedOperands',
+  'firstReference',
+  'referenceStep',
+] as const;
+
 /** Number of 32-bit words in a recoded scalar. The ninth word allows the top window to extend beyond bit 255. */
 export const RECODED_WORDS = 9;
+/** The value of `RecodedScalars.lastBits` for a scalar whose digits can all be nonzero. */
+export const LAST_BIT_MAX = 255;
 
 /**
  * Bytes reserved for a precomputed NTT twiddle factor: five multiples of the factor, 40 bytes each, plus padding to a
  * 16-byte boundary. The `int2` tier reads only the first 40 bytes.
  */
 export const TWIDDLE_BYTES = 208;
+export const TWIDDLE_ROWS = 5;
 /**
  * Distance in bytes between consecutive Fr cells (elements that are not interleaved across SIMD lanes). Kernels address
  * cells in units of 16 bytes, so the element size of 40 bytes is rounded up.

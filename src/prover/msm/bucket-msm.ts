@@ -2,8 +2,7 @@
  * Multi-scalar multiplication (MSM) over point tables by the bucket method. For each signed digit d of a scalar,
  * a multiple of the scalar's point is added to or subtracted from bucket |d|. The result is the sum of d * bucket[d].
  *
- * Additions run in batches with distinct buckets. If many digits are equal, as when the scalars are all 0 or 1, a
- * `SlotQueue` keeps the batches large.
+ * Additions run in batches with distinct buckets. If many digits are equal, a `SlotQueue` keeps the batches large.
  *
  * The buckets are reduced as a binary tree. In step s, bucket p + 2^s is added to bucket p for each multiple p of
  * 2^(s + 1), and the same batches sum the buckets that were the operands of earlier steps. Finally bucket 2^j holds the
@@ -14,7 +13,7 @@
 import { secureRandomBytes } from '../../common/core/index.ts';
 import { BATCH, type Kernels, RECODED_WORDS } from '../kernels/index.ts';
 import { align, GROUPS, type PlainPoint, referenceTo } from './groups.ts';
-import { bucketsOf, COLLECTED_BYTES, digitWidths, type MsmShape, slotsOf } from './plan.ts';
+import { bucketsOf, digitWidths, type MsmShape, slotsOf } from './plan.ts';
 import { RecodedScalars, recodedScalarsBytes } from './recode.ts';
 import { SlotBatch } from './slot-batch.ts';
 import { SlotQueue, slotQueueBytes } from './slot-queue.ts';
@@ -43,8 +42,6 @@ export class BucketMsm {
   readonly #rounds: Pass[][] = [];
   /** A scalar's reference is that (address / 16) of the first precomputed multiple of its point. */
   readonly #recoded: RecodedScalars;
-  /** The output of `msm_collect`. */
-  readonly #collected: Int32Array;
   readonly #batch: SlotBatch;
   readonly #queue: SlotQueue;
   readonly #total: number;
@@ -56,7 +53,6 @@ export class BucketMsm {
    * MSM's scratch space, whose size is given by `msmWorkBytes`.
    */
   constructor(kernels: Kernels, shape: MsmShape, pointsMax: number, at: number) {
-    const { buffer } = kernels.memory;
     this.#kernels = kernels;
     this.#shape = shape;
     this.#pointsMax = pointsMax;
@@ -81,11 +77,10 @@ export class BucketMsm {
       pointsMax,
       allocate(recodedScalarsBytes(pointsMax)),
     );
-    this.#collected = new Int32Array(buffer, allocate(COLLECTED_BYTES), COLLECTED_BYTES / 4);
     this.#wordsAt = allocate(GROUPS.g2.fileBytes);
     const queueAt = allocate(slotQueueBytes(buckets + 2));
     this.#batch = new SlotBatch(kernels, GROUPS[shape.group], total, next);
-    this.#queue = new SlotQueue(this.#batch, buckets + 2, queueAt);
+    this.#queue = new SlotQueue(kernels, this.#batch, buckets + 2, queueAt);
     this.#total = buckets + 1;
     this.clear();
   }
@@ -109,10 +104,12 @@ export class BucketMsm {
   add(tables: readonly PointTable[], scalarsAt: number): void {
     const recoded = this.#recoded;
     recoded.count = 0;
+    recoded.units[0] = 0;
     for (const table of tables) {
-      this.#requireFit({ ...table, points: recoded.count + table.points });
-      recoded.append(table, scalarsAt, referenceTo(table.at), table.stored * this.#batch.referenceStep);
+      this.#requireFit({ ...table, points: recoded.count + (recoded.units[0] as number) + table.points });
+      recoded.append(table, scalarsAt, referenceTo(table.at), table.stored * this.#batch.referenceStep, true);
     }
+    this.#addUnits();
     this.#accumulate(recoded.count);
   }
 
@@ -141,6 +138,30 @@ export class BucketMsm {
     if (table.points > this.#pointsMax) {
       throw new RangeError(`the MSM has ${table.points} points, but its capacity is ${this.#pointsMax}`);
     }
+  }
+
+  /**
+   * Adds the points whose scalar is 1 or -1 to the running total. In a circuit of bits, these are most of the points, and
+   * they would all wait for one bucket. They are dealt out to many slots instead, which are then summed as a binary tree.
+   */
+  #addUnits(): void {
+    const batch = this.#batch;
+    const { units } = this.#recoded;
+    const count = units[0] as number;
+    if (count === 0) return;
+    const slots = Math.min(count, BATCH, this.#total - 1);
+    batch.restart(this.#total);
+    for (let from = 0; from < count; from += slots) {
+      const listAt = units.byteOffset + 4 * (1 + from);
+      this.#kernels.exports.msm_spread(batch.state.byteOffset, listAt, Math.min(slots, count - from));
+      batch.flush();
+    }
+    for (let distance = 1; distance < slots; distance *= 2) {
+      this.#join(1, 1 + slots, distance);
+      batch.flush();
+    }
+    this.#addSlot(this.#total, 1);
+    batch.flush();
   }
 
   /** Adds the products of the first `points` recoded scalars and their points to the running total. */
@@ -191,25 +212,16 @@ export class BucketMsm {
    */
   #collect(from: number, to: number, { bitOffset, width, base }: Pass): void {
     const { spacingBits, stored } = this.#shape;
-    const batch = this.#batch;
-    const queue = this.#queue;
-    const output = this.#collected;
     const { words, references, lastBits } = this.#recoded;
     for (let point = from; point < to; ) {
-      // Generated by `collectKernel` in kernels/msm-kernels.ts.
+      // Generated by `collectKernel` in kernels/slot-kernels.ts.
       // biome-ignore format: The lines group the arguments as the kernel's documentation does.
       point = this.#kernels.exports.msm_collect(
-        point, to,
-        words.byteOffset, references.byteOffset, lastBits.byteOffset, bitOffset, width, spacingBits, stored,
-        batch.stamps.byteOffset + 4 * base, batch.now, batch.targets.byteOffset, batch.operands.byteOffset, batch.adds, batch.reference(base), batch.referenceStep,
-        output.byteOffset,
+        this.#batch.state.byteOffset, point, to,
+        words.byteOffset, references.byteOffset, lastBits.byteOffset,
+        bitOffset, width, base, spacingBits, stored,
       );
-      batch.adds = output[0] as number;
-      const hasRoomForScalar = batch.adds + stored <= BATCH;
-      if (!hasRoomForScalar) queue.flushAndRetry();
-      // The kernel leaves to the queue each addition whose bucket is empty or already in the batch.
-      const deferred = output[1] as number;
-      for (let i = 1; i <= deferred; i++) queue.schedule(base + (output[2 * i] as number), output[2 * i + 1] as number);
+      if (point < to) this.#queue.flushAndRetry();
     }
   }
 
@@ -222,8 +234,9 @@ export class BucketMsm {
     const bucketsMax = bucketsOf(Math.max(...passes.map(({ width }) => width)));
     for (let distance = 1; distance < bucketsMax; distance *= 2) {
       for (const pass of passes) {
-        this.#join(2 * distance, distance, pass);
-        for (let first = 1; first < distance; first *= 2) this.#join(first, distance, pass);
+        const end = lastBucketOf(pass);
+        this.#join(pass.base + 2 * distance, end, distance);
+        for (let first = 1; first < distance; first *= 2) this.#join(pass.base + first, end, distance);
       }
       batch.flush();
     }
@@ -247,12 +260,14 @@ export class BucketMsm {
   }
 
   /**
-   * Schedules the addition of a pass's bucket p + distance to its bucket p, for p = first, first + 2 * distance, and so
-   * on while p + distance is less than its number of buckets.
+   * Schedules the addition of slot p + distance to slot p, for p = first, first + 2 * distance, and so on while
+   * p + distance is below `end`.
    */
-  #join(first: number, distance: number, pass: Pass): void {
-    const end = lastBucketOf(pass);
-    for (let slot = pass.base + first; slot + distance < end; slot += 2 * distance)
-      this.#addSlot(slot, slot + distance);
+  #join(first: number, end: number, distance: number): void {
+    const last = end - distance;
+    for (let slot = first; slot < last; ) {
+      slot = this.#kernels.exports.msm_join(this.#batch.state.byteOffset, slot, last, distance);
+      if (slot < last) this.#batch.flush();
+    }
   }
 }

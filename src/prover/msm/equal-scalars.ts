@@ -10,10 +10,10 @@ import type { KernelSizes, Kernels } from '../kernels/index.ts';
 import { wipeMemory } from '../kernels/memory-regions.ts';
 import { align, GROUPS, type GroupName, referenceTo } from './groups.ts';
 import { plannedCost, SCAN_COST, withoutMultiples } from './plan.ts';
-import { magnitudeBits, SCALAR_WORDS } from './recode.ts';
+import { SCALAR_BITS } from './recode.ts';
 import { SlotBatch, slotBatchBytes } from './slot-batch.ts';
 import { QUEUE_SLOTS, SlotQueue, slotQueueBytes } from './slot-queue.ts';
-import { fullScalarsOf, type PointTable } from './table.ts';
+import { countFullScalars, type PointTable } from './table.ts';
 
 /** Maximum number of cells that one search examines. The table is at most half full, so few searches need more. */
 export const PROBES_MAX = 16;
@@ -94,22 +94,23 @@ export function groupEqualScalars(
   const { buffer } = kernels.memory;
   const { group: curveGroup, points } = table;
   const work = groupingWork(kernels, curveGroup, points);
-  const scalars = new Uint32Array(buffer, scalarsAt);
   const indices = new Int32Array(buffer, table.indicesAt, points);
   const links = new Int32Array(buffer, workAt, points);
   const repeats = linkRepeats(kernels, table, scalarsAt, { links, hashAt: workAt + work.resultBytes, stride: 1 });
   if (repeats === 0) return undefined;
 
   // If there are more groups than sums, the large groups save the most.
-  let groups = measureGroups(scalars, indices, links, 2);
-  while (groups.count > work.sumsMax) groups = measureGroups(scalars, indices, links, 2 * groups.sizeMin);
+  const workOf = (entry: number): number =>
+    countFullScalars(kernels, { indicesAt: table.indicesAt + 4 * entry, points: 1 }, scalarsAt);
+  let groups = measureGroups(links, 2, workOf);
+  while (groups.count > work.sumsMax) groups = measureGroups(links, 2 * groups.sizeMin, workOf);
   const plain = withoutMultiples(table);
   const remaining = fullScalars - groups.savedScalars;
   const groupedCost = SCAN_COST * points + groups.entries + plannedCost(plain, remaining);
   if (groupedCost >= plannedCost(table, fullScalars)) return undefined;
 
   const batch = new SlotBatch(kernels, GROUPS[curveGroup], work.sumsMax + QUEUE_SLOTS, workAt + work.batchOffset);
-  const queue = new SlotQueue(batch, work.sumsMax, workAt + work.queueOffset);
+  const queue = new SlotQueue(kernels, batch, work.sumsMax, workAt + work.queueOffset);
   const sumIndices = new Int32Array(buffer, workAt + work.sumIndicesOffset, groups.count);
   const entryStep = table.stored * batch.referenceStep;
   batch.clear(0, work.sumsMax + QUEUE_SLOTS);
@@ -140,22 +141,20 @@ export function groupEqualScalars(
 }
 
 /** Counts the groups of at least `sizeMin` entries, their entries, and the full-size scalars that they save. */
-function measureGroups(scalars: Uint32Array, indices: Int32Array, links: Int32Array, sizeMin: number) {
+function measureGroups(links: Int32Array, sizeMin: number, workOf: (entry: number) => number) {
   const groups = { sizeMin, count: 0, entries: 0, savedScalars: 0 };
   for (let i = 0; i < links.length; i++) {
     const size = links[i] as number;
     if (size < sizeMin) continue;
     groups.count += 1;
     groups.entries += size;
-    groups.savedScalars += (size - 1) * fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * (indices[i] as number)));
+    groups.savedScalars += (size - 1) * workOf(i);
   }
   return groups;
 }
 
 /** Number of scalars from which `estimateMsm` extrapolates. A table with up to twice as many is read in full. */
 const SAMPLES = 2 ** 13;
-/** Measured work of adding an entry to its group's sum, as a fraction of the work for a full-size scalar. */
-const GROUPED_ENTRY_SCALARS = 1 / 20;
 
 /** Returns the size in bytes of the scratch space of `estimateMsm`, for tables of up to `points` entries. */
 export function sampleWorkBytes(points: number): number {
@@ -188,24 +187,17 @@ export function estimateMsm(
   const { buffer } = kernels.memory;
   // Circuits repeat patterns whose lengths are powers of two, which an odd stride does not follow.
   const stride = Math.floor(table.points / SAMPLES) | 1;
-  const scalars = new Uint32Array(buffer, scalarsAt);
-  const indices = new Int32Array(buffer, table.indicesAt, table.points);
   const links = new Int32Array(buffer, workAt, Math.ceil(table.points / stride));
   linkRepeats(kernels, table, scalarsAt, { links, hashAt: workAt + align(links.byteLength), stride });
   const separate = { table, scalars: 0, blocks: [] as number[] };
   const grouped = { table: withoutMultiples(table), scalars: 0, blocks: [] as number[] };
-  for (let from = 0, i = 0; from < table.points; from += blockPoints) {
-    const to = Math.min(table.points, from + blockPoints);
-    let separateWork = 0;
-    let groupedWork = 0;
-    for (; i * stride < to; i++) {
-      const link = links[i] as number;
-      const work = fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * (indices[i * stride] as number)));
-      separateWork += stride * work;
-      groupedWork += stride * (link === 1 ? work : GROUPED_ENTRY_SCALARS);
-      // A group's sum is multiplied once, however many entries its samples stand for.
-      if (link > 1) groupedWork += work;
-    }
+  for (let from = 0; from < table.points; from += blockPoints) {
+    const first = Math.ceil(from / stride);
+    const count = Math.ceil(Math.min(table.points, from + blockPoints) / stride) - first;
+    const weigh = (linksAt: number): number =>
+      kernels.exports.msm_weigh(table.indicesAt + 4 * stride * first, count, stride, scalarsAt, linksAt) / SCALAR_BITS;
+    const separateWork = weigh(0);
+    const groupedWork = weigh(links.byteOffset + 4 * first);
     separate.blocks.push(separateWork);
     separate.scalars += separateWork;
     grouped.blocks.push(groupedWork);

@@ -66,7 +66,7 @@ function sumOverDigits({ spacingBits, passes }: MsmShape, of: (width: number) =>
  * Returns the number of buckets for signed digits of `width` bits: one per nonzero absolute value of a digit in
  * [-2^(width - 1), 2^(width - 1)).
  */
-export const bucketsOf = (width: number): number => 2 ** (width - 1);
+export const bucketsOf = (width: number): number => 1 << (width - 1);
 
 /**
  * Estimates the cost, in point additions, of an MSM of `points` points with full-size scalars. The estimate allows for
@@ -165,15 +165,11 @@ export const slotsOf = (shape: MsmShape): { readonly buckets: number; readonly t
   return { buckets, total: 2 + buckets + QUEUE_SLOTS };
 };
 
-/** Size in bytes of the output of `msm_collect`. */
-export const COLLECTED_BYTES = align(8 * (BATCH + 1));
-
 /** Returns the size in bytes of the scratch space needed by an MSM of at most `points` points. */
 export function msmWorkBytes(kernels: KernelSizes, shape: MsmShape, points: number): number {
   const { buckets, total } = slotsOf(shape);
   return (
     recodedScalarsBytes(points) +
-    COLLECTED_BYTES +
     GROUPS.g2.fileBytes +
     slotQueueBytes(buckets + 2) +
     slotBatchBytes(kernels, GROUPS[shape.group], total)

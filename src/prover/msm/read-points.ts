@@ -3,7 +3,8 @@
  * points on the kernels.
  */
 
-import { G1, G2, isInG2 } from '../bn254/index.ts';
+import { viewOf } from '../../common/core/index.ts';
+import { G2, isInG2 } from '../bn254/index.ts';
 import {
   type BinaryFile,
   fileChanged,
@@ -14,12 +15,10 @@ import {
   rejectPoint,
   rejectPtau,
   SCALAR_BYTES,
-  toWords,
 } from '../formats/index.ts';
 import type { KernelSizes, Kernels } from '../kernels/index.ts';
-import { LANES } from '../kernels/index.ts';
 import { BucketMsm } from './bucket-msm.ts';
-import { align, GROUPS, type GroupName, g2Of, pointBytes, referenceTo } from './groups.ts';
+import { align, GROUPS, type GroupName, g2Of, pointBytes } from './groups.ts';
 import { type MsmShape, msmWorkBytes, plainShape, tableBytes } from './plan.ts';
 import type { PointTable } from './table.ts';
 
@@ -40,19 +39,17 @@ export interface PointSource {
 
 /** Number of bytes per read from the file. A chunk of this size stays in the CPU's cache during conversion. */
 const CHUNK_BYTES = 256 * 1024;
-const LIST_BYTES = align(4 * LANES);
-/** Number of packs for the coordinates x and y of a G2 point and two temporary Fq2 values. */
-const WORK_PACKS = 8;
-/** The constant b of each curve equation y^2 = x^3 + b, as the words of its Fq components. */
-const CURVE_CONSTANTS = { g1: [toWords(G1.b)], g2: [toWords(G2.b.c0), toWords(G2.b.c1)] };
+/** Number of scratch packs that `g1_read` and `g2_read` need. */
+const WORK_PACKS = 11;
 
 function isZero(words: Uint32Array, from: number, count: number): boolean {
   for (let i = 0; i < count; i++) if (words[from + i] !== 0) return false;
   return true;
 }
 
-/** Returns the number of points in `source` that are not the point at infinity. */
-export function countFinitePoints({ file, offset, from, to, group }: PointSource): number {
+/** Returns the number of points in `source` that are not the point at infinity, or that `readPoints` requires not to be. */
+export function countFinitePoints({ file, offset, from, to, group, allowsInfinity }: PointSource): number {
+  if (!allowsInfinity) return to - from;
   const { fileBytes } = GROUPS[group];
   const pointWords = fileBytes >> 2;
   let count = 0;
@@ -68,8 +65,7 @@ export function countFinitePoints({ file, offset, from, to, group }: PointSource
 }
 
 /** Returns the size in bytes of the scratch space that `readPoints` needs. */
-export const readWorkBytes = ({ packBytes }: KernelSizes): number =>
-  align(CHUNK_BYTES + LIST_BYTES + LANES * SCALAR_BYTES + WORK_PACKS * packBytes);
+export const readWorkBytes = ({ packBytes }: KernelSizes): number => align(CHUNK_BYTES + WORK_PACKS * packBytes);
 
 /**
  * Fills the plain table `table` with the finite points of `source`, and records each point's position in the source
@@ -85,15 +81,17 @@ export function readPoints(kernels: Kernels, source: PointSource, table: PointTa
   const { fileBytes } = GROUPS[source.group];
   const entryBytes = pointBytes(GROUPS[source.group], kernels.cellBytes);
   const indices = new Uint32Array(buffer, table.indicesAt, table.points);
+  const read = kernels.exports[`${source.group}_read`];
   let entries = 0;
   for (let first = source.from; first < source.to; first += CHUNK_BYTES / fileBytes) {
     const chunk = new Uint8Array(buffer, workAt, Math.min(CHUNK_BYTES, (source.to - first) * fileBytes));
     readInto(source.file, source.offset + first * fileBytes, chunk);
-    const count = compactChunk(source, chunk, first, indices.subarray(entries));
-    const invalid = convertChunk(kernels, source.group, count, table.at + entries * entryBytes, workAt);
-    if (invalid !== undefined) {
-      const curve = source.group === 'g1' ? 'curve' : 'twisted curve';
-      reject(source, indices[entries + invalid] as number, `is not on the ${curve}`);
+    const count = listFinitePoints(source, chunk, first, indices.subarray(entries));
+    const target = table.at + entries * entryBytes;
+    const valid = read(target, workAt - first * fileBytes, table.indicesAt + 4 * entries, count, workAt + CHUNK_BYTES);
+    if (valid < count) {
+      const index = indices[entries + valid] as number;
+      reject(source, index, faultOf(source.group, chunk.subarray((index - first) * fileBytes)));
     }
     entries += count;
   }
@@ -105,13 +103,9 @@ function reject({ name, isPtau }: PointSource, index: number, reason: string): n
   return rejectPoint(`${name}[${index}]`, reason, 'key_refused');
 }
 
-/**
- * Checks the coordinate ranges of the points in `chunk` and moves the finite points to the start of the chunk. Writes
- * the indices of those points to `indices`, counting from `first`, and returns the number of finite points.
- */
-function compactChunk(source: PointSource, chunk: Uint8Array, first: number, indices: Uint32Array): number {
+/** Writes the indices of the finite points in `chunk` to `indices`, counting from `first`, and returns their number. */
+function listFinitePoints(source: PointSource, chunk: Uint8Array, first: number, indices: Uint32Array): number {
   const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
-  const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.length);
   const pointWords = GROUPS[source.group].fileBytes >> 2;
   let count = 0;
   for (let at = 0, index = first; at < words.length; at += pointWords, index++) {
@@ -119,72 +113,19 @@ function compactChunk(source: PointSource, chunk: Uint8Array, first: number, ind
       if (!source.allowsInfinity) reject(source, index, 'is the point at infinity');
       continue;
     }
-    for (let word = at; word < at + pointWords; word += 8) {
-      if (!isBelow(view, 4 * word, Q_WORDS)) {
-        reject(source, index, 'has a coordinate that is not below q, the base field modulus');
-      }
-    }
     if (count === indices.length) throw fileChanged('zkey');
-    const to = count * pointWords;
-    if (to !== at) for (let i = 0; i < pointWords; i++) words[to + i] = words[at + i] as number;
     indices[count] = index;
     count += 1;
   }
   return count;
 }
 
-/**
- * Converts the first `count` points of the chunk at address `workAt` to the kernels' representation and stores them at
- * address `target`. Returns the position of a point that is not on its curve, or undefined if all points are on the
- * curve.
- */
-function convertChunk(
-  kernels: Kernels,
-  group: GroupName,
-  count: number,
-  target: number,
-  workAt: number,
-): number | undefined {
-  const { exports: k, lanes, packBytes, cellBytes, memory } = kernels;
-  const { fq_read, fq_scatter, fq_write } = k;
-  const square = group === 'g1' ? k.fq_sqr : k.fq2_sqr;
-  const multiply = group === 'g1' ? k.fq_mul : k.fq2_mul;
-  const subtract = group === 'g1' ? k.fq_sub : k.fq2_sub;
-  const { parts, fileBytes } = GROUPS[group];
-  const listAt = workAt + CHUNK_BYTES;
-  const resultAt = listAt + LIST_BYTES;
-  const list = new Uint32Array(memory.buffer, listAt, LANES);
-  const result = new Uint32Array(memory.buffer, resultAt, 8 * LANES);
-  const x = resultAt + SCALAR_BYTES * LANES;
-  const y = x + parts * packBytes;
-  const left = x + 4 * packBytes;
-  const right = x + 6 * packBytes;
-  const factor = kernels.element('fq_snarkjs');
-  const step = pointBytes(GROUPS[group], cellBytes) / 16;
-  const constant = CURVE_CONSTANTS[group];
-  for (let i = 0; i < count; ) {
-    // When fewer points remain than there are SIMD lanes, convert one point at a time and load that point into every
-    // lane.
-    const laneStep = count - i >= lanes ? 1 : 0;
-    for (let lane = 0; lane < lanes; lane++) list[lane] = referenceTo(target) + (i + lane * laneStep) * step;
-    for (let part = 0; part < 2 * parts; part++) {
-      fq_read(x + part * packBytes, workAt + i * fileBytes + SCALAR_BYTES * part, laneStep * fileBytes, factor);
-      fq_scatter(listAt, part * cellBytes, x + part * packBytes);
-    }
-    square(left, x);
-    multiply(right, left, x);
-    square(left, y);
-    subtract(x, left, right);
-    for (let part = 0; part < parts; part++) {
-      fq_write(resultAt, SCALAR_BYTES, x + part * packBytes);
-      const expected = constant[part] as Uint32Array;
-      for (let word = 0; word < 8 * lanes; word++) {
-        if (result[word] !== expected[word & 7]) return i + (word >> 3) * laneStep;
-      }
-    }
-    i += laneStep === 1 ? lanes : 1;
+/** Describes what is wrong with the invalid point at the start of `bytes`. */
+function faultOf(group: GroupName, bytes: Uint8Array): string {
+  for (let at = 0; at < GROUPS[group].fileBytes; at += SCALAR_BYTES) {
+    if (!isBelow(viewOf(bytes), at, Q_WORDS)) return 'has a coordinate that is not below q, the base field modulus';
   }
-  return undefined;
+  return group === 'g1' ? 'is not on the curve' : 'is not on the twisted curve';
 }
 
 /** A table with a point outside G2 passes `isTableInG2` with probability at most 2^-SECURITY_BITS. */

@@ -5,47 +5,17 @@
  *
  * Scalars are first mapped to [-r/2, r/2], where r is the group order, so that values just below r become small
  * negative numbers with few nonzero digits.
+ *
+ * If the windows cover 257 bits or more, the top digit has only a few possible values, and its additions would wait for
+ * the same few buckets. A multiple of r, which its lowest bits select, is therefore subtracted from each full-size scalar.
  */
 
-import { R } from '../../common/core/index.ts';
+import { R, writeInteger } from '../../common/core/index.ts';
 import { type Kernels, RECODED_WORDS } from '../kernels/index.ts';
 import { align } from './groups.ts';
 
 /** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
 export const SCALAR_BITS = 254;
-export const SCALAR_WORDS = 8;
-
-const wordsOf = (x: bigint): Uint32Array =>
-  Uint32Array.from({ length: RECODED_WORDS }, (_, i) => Number((x >> BigInt(32 * i)) & 0xffff_ffffn));
-
-const ORDER = wordsOf(R);
-const ORDER_TOP_WORD = ORDER[SCALAR_WORDS - 1] as number;
-
-/**
- * Returns an upper bound on the bit length of the smaller of s and r - s, where r is the group order and s is the
- * canonical scalar in the eight words that start at `scalars[from]`. The result is 0 only if s is 0.
- */
-export function magnitudeBits(scalars: Uint32Array, from: number): number {
-  // Planning an MSM calls this function for each scalar, so the two usual cases need no loop.
-  const topWord = scalars[from + SCALAR_WORDS - 1] as number;
-  if (topWord !== 0 && topWord !== ORDER_TOP_WORD) return 32 * SCALAR_WORDS - Math.clz32(topWord);
-  const lower = (scalars[from + 1] as number) | (scalars[from + 2] as number) | (scalars[from + 3] as number);
-  const upper = (scalars[from + 4] as number) | (scalars[from + 5] as number) | (scalars[from + 6] as number);
-  if ((lower | upper | topWord) === 0) return 32 - Math.clz32(scalars[from] as number);
-  return topWord === 0 ? bitsOf(scalars, from) : bitsBelowOrder(scalars, from);
-}
-
-function bitsOf(scalars: Uint32Array, from: number): number {
-  let top = SCALAR_WORDS - 1;
-  while (top > 0 && scalars[from + top] === 0) top--;
-  return 32 * top + 32 - Math.clz32(scalars[from + top] as number);
-}
-
-function bitsBelowOrder(scalars: Uint32Array, from: number): number {
-  let top = SCALAR_WORDS - 1;
-  while (top > 0 && scalars[from + top] === ORDER[top]) top--;
-  return 32 * top + 32 - Math.clz32((ORDER[top] as number) - (scalars[from + top] as number));
-}
 
 /**
  * The positions of a scalar's digits.
@@ -75,11 +45,14 @@ function halvesOf({ spacingBits, stored, widths }: DigitLayout): bigint {
   return halves;
 }
 
+/** Number of multiples of r that spread the top digit well enough. */
+const MULTIPLES_MAX = 16;
 const RECODED_BYTES = 4 * RECODED_WORDS;
+const ADDENDS_BYTES = align((MULTIPLES_MAX + 1) * RECODED_BYTES);
 
 /** Returns the size in bytes of a `RecodedScalars` for up to `capacity` scalars. */
 export const recodedScalarsBytes = (capacity: number): number =>
-  align(2 * RECODED_BYTES) + align(capacity * RECODED_BYTES) + align(4 * capacity) + align(capacity);
+  ADDENDS_BYTES + align(capacity * RECODED_BYTES) + align(4 * capacity) + align(capacity) + align(4 + 4 * capacity);
 
 /** A list of nonzero scalars in signed-digit form, in kernel memory. */
 export class RecodedScalars {
@@ -89,21 +62,33 @@ export class RecodedScalars {
   readonly words: Uint32Array;
   /** For each scalar, the number by which `append` identifies its entry. */
   readonly references: Uint32Array;
-  /** For each scalar, an upper bound on the bit position at which a nonzero digit can start. */
+  /** For each scalar, an upper bound on the bit position at which a nonzero digit can start. 255 is no bound. */
   readonly lastBits: Uint8Array;
+  /** The number of scalars 1 and -1 that `append` has set aside, followed by their signed references. */
+  readonly units: Uint32Array;
   readonly #kernels: Kernels;
   readonly #addendsAt: number;
+  readonly #multiples: number;
 
   /** `at` is the 16-byte-aligned address of `recodedScalarsBytes(capacity)` bytes. */
   constructor(kernels: Kernels, layout: DigitLayout, capacity: number, at: number) {
     const { buffer } = kernels.memory;
     const halves = halvesOf(layout);
-    new Uint32Array(buffer, at, 2 * RECODED_WORDS).set([...wordsOf(halves), ...wordsOf(halves - R)]);
+    // Two of the spare bits keep the scalars within the range of the digits, whatever the widths.
+    const spareBits = layout.spacingBits * layout.stored - SCALAR_BITS;
+    this.#multiples = Math.min(MULTIPLES_MAX, 2 ** Math.max(0, spareBits - 2));
+    const addends = new DataView(buffer, at, ADDENDS_BYTES);
+    for (let i = 0; i <= this.#multiples; i++) {
+      const addend = BigInt.asUintN(32 * RECODED_WORDS, halves - BigInt(i) * R);
+      writeInteger(addends, i * RECODED_BYTES, addend);
+      addends.setUint32(i * RECODED_BYTES + 32, Number(addend >> 256n), true);
+    }
     this.#kernels = kernels;
     this.#addendsAt = at;
-    this.words = new Uint32Array(buffer, at + align(2 * RECODED_BYTES), capacity * RECODED_WORDS);
+    this.words = new Uint32Array(buffer, at + ADDENDS_BYTES, capacity * RECODED_WORDS);
     this.references = new Uint32Array(buffer, this.words.byteOffset + align(capacity * RECODED_BYTES), capacity);
     this.lastBits = new Uint8Array(buffer, this.references.byteOffset + align(4 * capacity), capacity);
+    this.units = new Uint32Array(buffer, this.lastBits.byteOffset + align(capacity), 1 + capacity);
   }
 
   /**
@@ -115,6 +100,7 @@ export class RecodedScalars {
     scalarsAt: number,
     first: number,
     step: number,
+    separatesUnits = false,
   ): void {
     // Generated by `recodeKernel` in kernels/msm-kernels.ts.
     // biome-ignore format: The lines group the arguments as the kernel's documentation does.
@@ -123,6 +109,7 @@ export class RecodedScalars {
       first, step,
       this.#addendsAt,
       this.words.byteOffset, this.references.byteOffset, this.lastBits.byteOffset, this.count,
+      separatesUnits ? this.units.byteOffset : 0, this.#multiples - 1,
     );
   }
 }

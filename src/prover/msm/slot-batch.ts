@@ -9,11 +9,21 @@
  * number of the pending batch. Callers must check `stamps` to avoid adding to a slot twice in one batch.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import { BATCH, type KernelSizes, type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
+import { BATCH, type KernelSizes, type Kernels, LANES, POINT_SCRATCH_PACKS, SLOT_STATE } from '../kernels/index.ts';
 import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, referenceTo } from './groups.ts';
 
 const LIST_BYTES = align(4 * (BATCH + LANES));
 const LISTS = 5;
+const STATE_BYTES = align(4 * SLOT_STATE.length);
+
+type StateWord = (typeof SLOT_STATE)[number];
+
+/** Returns the index of a word in `SlotBatch.state`. */
+export const stateIndex = (word: StateWord): number => SLOT_STATE.indexOf(word);
+
+const NOW = stateIndex('now');
+const ADDS = stateIndex('adds');
+const COPIES = stateIndex('copies');
 
 export function kernelWorkBytes({ lanes, packBytes }: KernelSizes, group: Group): number {
   return align((POINT_SCRATCH_PACKS + group.parts * (Math.ceil(BATCH / lanes) + 1)) * packBytes);
@@ -22,6 +32,7 @@ export function kernelWorkBytes({ lanes, packBytes }: KernelSizes, group: Group)
 export function slotBatchBytes(kernels: KernelSizes, group: Group, slots: number): number {
   const point = pointBytes(group, kernels.cellBytes);
   return (
+    STATE_BYTES +
     LISTS * LIST_BYTES +
     kernelWorkBytes(kernels, group) +
     align((kernels.lanes + 1) * point) +
@@ -32,10 +43,8 @@ export function slotBatchBytes(kernels: KernelSizes, group: Group, slots: number
 
 export class SlotBatch {
   readonly stamps: Int32Array;
-  now = 1;
-  /** Number of additions in the pending batch. Neither `adds` nor `copies` may exceed BATCH. */
-  adds = 0;
-  copies = 0;
+  /** The words of SLOT_STATE, through which the kernels extend the pending batch. */
+  readonly state: Int32Array;
   /** Total number of additions flushed, for statistics. */
   additions = 0;
 
@@ -45,8 +54,8 @@ export class SlotBatch {
   readonly #group: Group;
   readonly #functions: BatchFunctions;
   readonly #pointBytes: number;
-  readonly targets: Uint32Array;
-  readonly operands: Uint32Array;
+  readonly #targets: Uint32Array;
+  readonly #operands: Uint32Array;
   readonly #copyTargets: Uint32Array;
   readonly #copyOperands: Uint32Array;
   readonly #doubled: Uint32Array;
@@ -71,9 +80,10 @@ export class SlotBatch {
       next += align(bytes);
       return address;
     };
+    this.state = new Int32Array(buffer, allocate(STATE_BYTES), SLOT_STATE.length);
     const list = (): Uint32Array => new Uint32Array(buffer, allocate(LIST_BYTES), BATCH + LANES);
-    this.targets = list();
-    this.operands = list();
+    this.#targets = list();
+    this.#operands = list();
     this.#copyTargets = list();
     this.#copyOperands = list();
     this.#doubled = list();
@@ -88,6 +98,18 @@ export class SlotBatch {
     this.stamps = new Int32Array(buffer, allocate(4 * slots), slots);
     this.firstReference = referenceTo(allocate(slots * this.#pointBytes));
     this.referenceStep = this.#pointBytes / 16;
+    this.setState({
+      now: 1,
+      adds: 0,
+      copies: 0,
+      stamps: this.stamps.byteOffset,
+      targets: this.#targets.byteOffset,
+      operands: this.#operands.byteOffset,
+      copyTargets: this.#copyTargets.byteOffset,
+      copyOperands: this.#copyOperands.byteOffset,
+      firstReference: this.firstReference,
+      referenceStep: this.referenceStep,
+    });
     // Dummy points fill the unused SIMD lanes. These points need not be on the curve, but their y coordinates must be
     // nonzero, and the x coordinate of each dummy target must differ from that of the dummy operand.
     const coordinate = (this.#group.parts * kernels.cellBytes) / 8;
@@ -95,6 +117,23 @@ export class SlotBatch {
       this.#initialPadding[2 * coordinate * pad] = pad === kernels.lanes ? 2 : 1;
       this.#initialPadding[2 * coordinate * pad + coordinate] = 1;
     }
+  }
+
+  setState(values: Partial<Record<StateWord, number>>): void {
+    for (const [word, value] of Object.entries(values)) this.state[stateIndex(word as StateWord)] = value;
+  }
+
+  get now(): number {
+    return this.state[NOW] as number;
+  }
+
+  /** Number of additions in the pending batch. Neither `adds` nor `copies` may exceed BATCH. */
+  get adds(): number {
+    return this.state[ADDS] as number;
+  }
+
+  get copies(): number {
+    return this.state[COPIES] as number;
   }
 
   reference(slot: number): number {
@@ -118,7 +157,7 @@ export class SlotBatch {
   restart(kept: number): void {
     const occupied = this.stamps[kept] !== 0;
     this.stamps.fill(0);
-    this.now = 2;
+    this.state[NOW] = 2;
     if (occupied) this.stamps[kept] = 1;
   }
 
@@ -128,9 +167,9 @@ export class SlotBatch {
    */
   add(slot: number, operand: number): void {
     this.stamps[slot] = this.now;
-    this.targets[this.adds] = this.firstReference + slot * this.referenceStep;
-    this.operands[this.adds] = operand;
-    this.adds += 1;
+    this.#targets[this.adds] = this.firstReference + slot * this.referenceStep;
+    this.#operands[this.adds] = operand;
+    this.state[ADDS] = this.adds + 1;
   }
 
   /** Schedules a copy of the point that `operand` refers to into slot `slot`. `flush` runs copies before additions. */
@@ -138,21 +177,21 @@ export class SlotBatch {
     this.stamps[slot] = this.now;
     this.#copyTargets[this.copies] = this.firstReference + slot * this.referenceStep;
     this.#copyOperands[this.copies] = operand;
-    this.copies += 1;
+    this.state[COPIES] = this.copies + 1;
   }
 
   /** Executes the pending copies and additions. */
   flush(): void {
-    this.now++;
+    this.state[NOW] = this.now + 1;
     if (this.copies > 0) {
       const n = this.#pad(this.#copyTargets, this.#copyOperands, this.copies);
       this.#functions.copy(this.#copyTargets.byteOffset, this.#copyOperands.byteOffset, n, this.#work);
-      this.copies = 0;
+      this.state[COPIES] = 0;
     }
     if (this.adds > 0) {
       this.additions += this.adds;
       if (!this.#accumulate()) this.#handleEqualX();
-      this.adds = 0;
+      this.state[ADDS] = 0;
     }
   }
 
@@ -202,8 +241,8 @@ export class SlotBatch {
    * slot and returns false.
    */
   #accumulate(): boolean {
-    const n = this.#pad(this.targets, this.operands, this.adds);
-    return this.#functions.accumulate(this.targets.byteOffset, this.operands.byteOffset, n, this.#work) === 0;
+    const n = this.#pad(this.#targets, this.#operands, this.adds);
+    return this.#functions.accumulate(this.#targets.byteOffset, this.#operands.byteOffset, n, this.#work) === 0;
   }
 
   #doubleAll(n: number): void {
@@ -217,7 +256,8 @@ export class SlotBatch {
 
   #handleEqualX(): void {
     const { lanes } = this.#kernels;
-    const { targets, operands } = this;
+    const targets = this.#targets;
+    const operands = this.#operands;
     const equal = this.#equal;
     const n = this.adds;
     let kept = 0;
@@ -239,7 +279,7 @@ export class SlotBatch {
         }
       }
     }
-    this.adds = kept;
+    this.state[ADDS] = kept;
     if (kept > 0 && !this.#accumulate())
       throw new Error('the point addition kernel rejected a batch although no pair in it has equal x coordinates');
     if (doubled > 0) this.#doubleAll(doubled);
@@ -259,8 +299,8 @@ export class SlotBatch {
     this.#equal.fill(1, to, to + lanes);
     for (let part = 0; part < parts; part++) {
       const offset = ((coordinate === 'x' ? 0 : parts) + part) * cellBytes;
-      exports.fq_gather(a, this.targets.byteOffset + 4 * i, offset);
-      gather(b, this.operands.byteOffset + 4 * i, offset);
+      exports.fq_gather(a, this.#targets.byteOffset + 4 * i, offset);
+      gather(b, this.#operands.byteOffset + 4 * i, offset);
       exports.fq_sub(a, a, b);
       exports.fq_write(words, 32, a);
       for (let lane = 0; lane < lanes; lane++) {

@@ -11,7 +11,7 @@ import { invariant } from '../../common/core/index.ts';
 import { BATCH, type Kernels } from '../kernels/index.ts';
 import { align, batchFunctions, GROUPS, type GroupName, pointBytes, referenceTo } from './groups.ts';
 import type { TableShape } from './plan.ts';
-import { magnitudeBits, SCALAR_BITS, SCALAR_WORDS } from './recode.ts';
+import { SCALAR_BITS } from './recode.ts';
 import { kernelWorkBytes } from './slot-batch.ts';
 
 export interface PointTable extends TableShape {
@@ -29,26 +29,15 @@ export function sliceTable({ cellBytes }: Kernels, table: PointTable, from: numb
   return { ...table, points: to - from, at: table.at + from * entryBytes, indicesAt: table.indicesAt + 4 * from };
 }
 
-/** Even the shortest nonzero scalar needs a point addition, which is the work of about this many bits of a long one. */
-const SHORT_SCALAR_BITS = 20;
-
-/** Returns the work for a scalar whose `magnitudeBits` are `bits`, as a fraction of the work for a full-size scalar. */
-export const fullScalarsOf = (bits: number): number =>
-  bits === 0 ? 0 : Math.max(bits, SHORT_SCALAR_BITS) * (1 / SCALAR_BITS);
-
 /**
  * Returns the work of a `BucketMsm` over `table`, as an equivalent number of full-size scalars. `scalarsAt` is the
  * address of the scalar array. The result is 0 only if all scalars are zero.
  */
-export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number): number {
-  const indices = new Uint32Array(memory.buffer, table.indicesAt, table.points);
-  const scalars = new Uint32Array(memory.buffer, scalarsAt);
-  let total = 0;
-  for (let entry = 0; entry < indices.length; entry++) {
-    total += fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * (indices[entry] as number)));
-  }
-  return total;
-}
+export const countFullScalars = (
+  { exports }: Kernels,
+  { indicesAt, points }: Pick<PointTable, 'indicesAt' | 'points'>,
+  scalarsAt: number,
+): number => exports.msm_weigh(indicesAt, points, 1, scalarsAt, 0) / SCALAR_BITS;
 
 /** Returns the size in bytes of the scratch space that `precomputeMultiples` needs. */
 export const precomputeWorkBytes = (kernels: Kernels, group: GroupName): number =>

@@ -156,10 +156,12 @@ export function fixedBaseMsm(
   const digits = allocator.packs(1);
   const tables = tablesOf(bases.spacing);
   const bytes = POINT_CELLS * memory.cellBytes;
+  // The outputs of a hash are often bits. Two points with the scalar 1 take one step, one in each lane.
+  const ones = scalars.flatMap((s, i) => (s === 1n ? from + i : []));
+  const unpaired = ones.length % 2 === 1 ? ones.pop() : undefined;
   const recoded = scalars.flatMap((s, i) =>
-    s === 0n ? [] : [{ base: from + i, digits: oddDigits(memory, digits, s) }],
+    s > 1n || from + i === unpaired ? [{ base: from + i, digits: oddDigits(memory, digits, s) }] : [],
   );
-  if (recoded.length === 0) return false;
 
   const reference = (base: number, j: number, digit: number): number => {
     const multiple = (Math.abs(digit) - 1) / 2;
@@ -167,24 +169,26 @@ export function fixedBaseMsm(
     return (at / 16 + (digit < 0 ? 0x8000_0000 : 0)) >>> 0;
   };
   let started = false;
+  const add = (first: number, second: number): void => {
+    memory.setUint32(list, first);
+    memory.setUint32(list + 4, second);
+    const into = started ? q : t;
+    k.fq_gather(into, list, 0);
+    k.fq_gather_signed(into + packBytes, list, memory.cellBytes);
+    if (started) k.j1_add_affine(t, q, scratch);
+    else memory.copy(t + 2 * packBytes, memory.one, 1);
+    started = true;
+  };
   for (let round = bases.spacing - 1; round >= 0; round--) {
     if (started) for (let bit = 0; bit < DIGIT_BITS; bit++) k.j1_double(t, scratch);
     for (const { base, digits: d } of recoded) {
-      for (let j = 0; j < tables; j += 2) {
-        memory.setUint32(list, reference(base, j, d[j * bases.spacing + round] as number));
-        memory.setUint32(list + 4, reference(base, j + 1, d[(j + 1) * bases.spacing + round] as number));
-        const into = started ? q : t;
-        k.fq_gather(into, list, 0);
-        k.fq_gather_signed(into + packBytes, list, memory.cellBytes);
-        if (started) {
-          k.j1_add_affine(t, q, scratch);
-        } else {
-          memory.copy(t + 2 * packBytes, memory.one, 1);
-          started = true;
-        }
-      }
+      const entry = (j: number): number => reference(base, j, d[j * bases.spacing + round] as number);
+      for (let j = 0; j < tables; j += 2) add(entry(j), entry(j + 1));
     }
   }
+  for (let i = 0; i < ones.length; i += 2)
+    add(reference(ones[i] as number, 0, 1), reference(ones[i + 1] as number, 0, 1));
+  if (!started) return false;
   for (let i = 0; i < JACOBIAN_PACKS; i++) k.j1_swap(swapped + i * packBytes, t + i * packBytes);
   k.j1_add(t, swapped, scratch);
   return true;

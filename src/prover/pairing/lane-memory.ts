@@ -152,4 +152,9 @@ export class LaneMemory {
       this.putFq2(at + i * this.packBytes, c);
     });
   }
+
+  getFq12(at: number): Fq12Element {
+    const c = (i: number): Fq2Element => this.getFq2(at + i * this.packBytes);
+    return { c0: { c0: c(0), c1: c(2), c2: c(4) }, c1: { c0: c(1), c1: c(3), c2: c(5) } };
+  }
 }

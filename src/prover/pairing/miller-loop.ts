@@ -17,7 +17,7 @@
  * multiplying f by one of its lines costs 18 Fq2 products. The loop's final point also shows whether Q is in G2; see
  * `isInSubgroup`.
  */
-import { BN_X, Fq2, type Fq2Element, G2, type G2Point, lineThrough, twistFrobenius } from '../bn254/core.ts';
+import { BN_X, Fq2, type Fq2Element, G2 } from '../bn254/core.ts';
 import type { LaneMemory } from './lane-memory.ts';
 import { nonAdjacentForm } from './signed-digits.ts';
 import type { Fq12Lanes } from './tower.ts';
@@ -36,31 +36,48 @@ export const FIXED_LINE_PACKS = 2;
 export const MILLER_WORK_PACKS = 12;
 
 /**
- * Computes the Miller loop's tangent and chord lines for the G2 point `q`, and writes them in order at address `at`.
+ * Computes the Miller loop's tangent and chord lines for the point Q of `pair`, and writes them in order at address `at`.
+ * Q must be in G2, so that no line is vertical, and `preparePair` must have run. `work` is the address of 2 scratch packs.
  */
-export function writeFixedLines(memory: LaneMemory, at: number, q: NonNullable<G2Point>): void {
-  let t = q;
+export function writeFixedLines(tower: Fq12Lanes, at: number, pair: VariablePair, work: number): void {
+  const { exports: k, packBytes } = tower.memory;
+  const [x, y, slope, other] = [pair.t, pair.t + packBytes, work, work + packBytes];
   let line = at;
-  const step = (s: NonNullable<G2Point>): void => {
-    const { slope, sum } = lineThrough(t, s);
-    memory.putFq2(line, Fq2.neg(slope));
-    memory.putFq2(line + memory.packBytes, Fq2.sub(Fq2.mul(slope, t.x), t.y));
-    line += FIXED_LINE_PACKS * memory.packBytes;
-    t = sum;
+  /** Writes the line through T with the slope `slope` / `other`, and adds the line's point at address `s` to T. */
+  const step = (s: number): void => {
+    const offset = line + packBytes;
+    tower.inverseFq2(other, other);
+    k.f2_mul(slope, slope, other);
+    k.f2_neg(line, slope);
+    k.f2_mul(offset, slope, x);
+    k.f2_sub(offset, offset, y);
+    k.f2_sqr(other, slope);
+    k.f2_sub(other, other, s);
+    k.f2_sub(x, other, x);
+    k.f2_mul(other, slope, x);
+    k.f2_sub(y, offset, other);
+    line += FIXED_LINE_PACKS * packBytes;
   };
-  const first = finite(twistFrobenius(q));
-  const second = finite(G2.neg(twistFrobenius(first)));
+  const tangent = (): void => {
+    k.f2_sqr(other, x);
+    k.f2_double(slope, other);
+    k.f2_add(slope, slope, other);
+    k.f2_double(other, y);
+    step(pair.t);
+  };
+  const chord = (which: number): void => {
+    const s = pair.q + 2 * which * packBytes;
+    k.f2_sub(slope, s + packBytes, y);
+    k.f2_sub(other, s, x);
+    step(s);
+  };
+  tower.memory.copy(pair.t, pair.q, 2);
   for (const digit of DIGITS) {
-    step(t);
-    if (digit !== 0) step(digit > 0 ? q : finite(G2.neg(q)));
+    tangent();
+    if (digit !== 0) chord(digit > 0 ? 0 : 1);
   }
-  step(first);
-  step(second);
-}
-
-function finite(p: G2Point): NonNullable<G2Point> {
-  if (p === null) throw new RangeError('writeFixedLines: the point is not of order r');
-  return p;
+  chord(2);
+  chord(3);
 }
 
 /**

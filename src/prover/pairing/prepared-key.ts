@@ -9,7 +9,7 @@
  * multiplied by the corresponding public signal. Alpha, beta, gamma and delta are points of the key.
  */
 
-import { BN_X, Fq, Fq12, FROBENIUS_GAMMA, G1, G2, readG1, readG2Unchecked } from '../bn254/core.ts';
+import { BN_X, Fq, Fq2, Fq12, FROBENIUS_GAMMA, G1, G2, readG1, readG2Unchecked } from '../bn254/core.ts';
 import { parseVerificationKey, type VerificationKey } from '../formats/core.ts';
 import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 import { type FixedBases, fixedBasesBytes, fixedBasesWorkBytes, writeFixedBases } from './fixed-bases.ts';
@@ -19,7 +19,10 @@ import {
   LINES,
   MILLER_WORK_PACKS,
   millerLoop,
+  preparePair,
   TWIST_CONSTANT_PACKS,
+  VARIABLE_PAIR_PACKS,
+  variablePairAt,
   writeFixedLines,
   writeTwistConstants,
 } from './miller-loop.ts';
@@ -83,7 +86,6 @@ export function prepareVerificationKey(kernels: Kernels, vkey: unknown, at: numb
   // `parseVerificationKey` has made the slow subgroup checks.
   const code = 'vkey_invalid';
   const alpha = readG1(key.vk_alpha_1, 'vk_alpha_1', code);
-  const beta = readG2Unchecked(key.vk_beta_2, 'vk_beta_2', code);
   const ic = key.IC.map((point, i) => readG1(point, `IC[${i}]`, code));
 
   const fq = (...values: readonly bigint[]): number => {
@@ -93,11 +95,7 @@ export function prepareVerificationKey(kernels: Kernels, vkey: unknown, at: numb
     });
     return packs;
   };
-  const lines = (q: ReturnType<typeof readG2Unchecked>): number => {
-    const packs = allocator.packs(LINES * FIXED_LINE_PACKS);
-    writeFixedLines(memory, packs, G2.neg(q) as typeof q);
-    return packs;
-  };
+  const lines = (): number => allocator.packs(LINES * FIXED_LINE_PACKS);
   const towerConstants = allocator.packs(TOWER_CONSTANT_PACKS);
   writeTowerConstants(memory, towerConstants);
   const twistConstants = allocator.packs(TWIST_CONSTANT_PACKS);
@@ -118,16 +116,31 @@ export function prepareVerificationKey(kernels: Kernels, vkey: unknown, at: numb
     curveB: fq(G1.b),
     cubeRoots: fq(CUBE_ROOT, Fq.square(CUBE_ROOT)),
     inputBase: fq(first.x, first.y),
-    lines: {
-      beta: lines(beta),
-      gamma: lines(readG2Unchecked(key.vk_gamma_2, 'vk_gamma_2', code)),
-      delta: lines(readG2Unchecked(key.vk_delta_2, 'vk_delta_2', code)),
-    },
+    lines: { beta: lines(), gamma: lines(), delta: lines() },
   };
   const points = [...ic, alpha];
   const tables = allocator.bytes(fixedBasesBytes(memory, points.length));
+  writeLines(memory, prepared, allocator.end);
   writeAlphaBeta(memory, prepared, alpha, allocator.end);
   return { ...prepared, bases: writeFixedBases(memory, points, tables, allocator.end), end: allocator.end };
+}
+
+/** Writes the lines of -beta, -gamma and -delta. `work` is as in `writeAlphaBeta`. */
+function writeLines(
+  memory: LaneMemory,
+  { key, lines, towerConstants, twistConstants }: Omit<PreparedKey, 'bases' | 'end'>,
+  work: number,
+): void {
+  const scratch = memory.allocator(work);
+  const pair = variablePairAt(memory, scratch.packs(VARIABLE_PAIR_PACKS));
+  const tower = new Fq12Lanes(memory, towerConstants, scratch.packs(TOWER_WORK_PACKS));
+  for (const name of ['beta', 'gamma', 'delta'] as const) {
+    const { x, y } = readG2Unchecked(key[`vk_${name}_2`], `vk_${name}_2`, 'vkey_invalid');
+    memory.putFq2(pair.q, x);
+    memory.putFq2(pair.q + memory.packBytes, Fq2.neg(y));
+    preparePair(memory, pair, twistConstants);
+    writeFixedLines(tower, lines[name], pair, scratch.end);
+  }
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Evaluates a pairing equation on the kernels, for points that belong to no verification key. */
-import { Fq12, FROBENIUS_GAMMA, type G1Point, type G2Point } from '../bn254/core.ts';
+import { Fq12, type Fq12Element, FROBENIUS_GAMMA, type G1Point, type G2Point } from '../bn254/core.ts';
 import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 import { LaneMemory } from './lane-memory.ts';
 import {
@@ -20,6 +20,8 @@ import {
   writeTowerConstants,
 } from './tower.ts';
 
+type Pairs = readonly (readonly [G1Point, G2Point])[];
+
 /** Assigns the addresses for a product of `count` pairings, from address `at` on. Writes nothing. */
 function layOut(kernels: Kernels, count: number, at: number) {
   const memory = new LaneMemory(kernels, at);
@@ -35,14 +37,18 @@ function layOut(kernels: Kernels, count: number, at: number) {
   return { memory, towerConstants, twistConstants, tower, final, f, g, work, slots, end: allocator.end };
 }
 
-/** Returns the size in bytes of the scratch space that `isProductOne` needs for `count` pairs. */
+/** Returns the size in bytes of the scratch space that `pairingProduct` needs for `count` pairs. */
 export const productWorkBytes = (kernels: Kernels, count: number): number => layOut(kernels, count, 0).end;
 
+/** Returns whether `pairingProduct` is 1, as the BigInt reference `pairingProductIsOne` does. */
+export const isProductOne = (kernels: Kernels, pairs: Pairs, at: number): boolean =>
+  Fq12.equals(pairingProduct(kernels, pairs, at), Fq12.one);
+
 /**
- * Returns whether the product of the pairings of all `pairs` is 1, as the BigInt reference `pairingProductIsOne` does.
- * The caller must check that the points are in their groups. `at` is the 16-byte-aligned address of scratch space.
+ * Returns the product of the pairings of all `pairs`. The caller must check that the points are in their groups. `at` is
+ * the 16-byte-aligned address of scratch space.
  */
-export function isProductOne(kernels: Kernels, pairs: readonly (readonly [G1Point, G2Point])[], at: number): boolean {
+export function pairingProduct(kernels: Kernels, pairs: Pairs, at: number): Fq12Element {
   const { memory, towerConstants, twistConstants, tower, final, f, g, work, slots, end } = layOut(
     kernels,
     pairs.length,
@@ -64,6 +70,5 @@ export function isProductOne(kernels: Kernels, pairs: readonly (readonly [G1Poin
   });
   millerLoop(tower, finite, [], twistConstants, f, g, work);
   final.compute(g, f);
-  memory.putFq12(f, Fq12.one);
-  return tower.isEqual(g, f);
+  return memory.getFq12(g);
 }

@@ -157,7 +157,7 @@ export class Fq12Lanes {
   }
 
   /**
-   * Writes the inverse of the Fq2 element at address `x` to address `z`, which may equal `x`. Overwrites the first 18
+   * Writes the inverse of the Fq2 element at address `x` to address `z`, which may equal `x`. Overwrites the first 7
    * scratch packs.
    */
   inverseFq2(z: number, x: number): void {
@@ -165,9 +165,10 @@ export class Fq12Lanes {
     const norm = this.#work;
     const work = this.#work + packBytes;
     k.f2_norm(norm, x);
-    k.fq_inverse(norm, norm, work);
+    // If the norm is zero, the kernel leaves it unchanged.
+    k.fq_inverse_all(norm, norm, work);
     // Multiply the conjugate by the inverted norm. Use `fq_mul`, because `f2_scale` needs a reduced factor and
-    // `fq_inverse` does not reduce its output. Then add zero, which applies modular reduction to the product.
+    // the inversion does not reduce its output. Then add zero, which applies modular reduction to the product.
     k.f2_conjugate(z, x);
     k.fq_mul(z, z, norm);
     k.fq_sub(norm, norm, norm);

@@ -26,14 +26,12 @@
  */
 
 import { Fr, rootOfUnity } from '../bn254/index.ts';
-import { type KernelExports, type Kernels, TWIDDLE_BYTES } from '../kernels/index.ts';
+import { type KernelExports, type Kernels, TWIDDLE_BYTES, TWIDDLE_ROWS } from '../kernels/index.ts';
 import { AddressCounter, copyBytes, type PackShape, writePack, writePlainPack } from './kernel-memory.ts';
 
 /** Default maximum number of elements per row of an NTT array, chosen so that a row fits in a CPU core's cache. */
 const ROW_MAX = 8192;
 
-const TWIDDLE_ROWS = 5;
-const TWIDDLE_ROW_BYTES = 40;
 const TWIDDLE_DIGIT = 1n << 51n;
 
 export interface Domain {
@@ -174,12 +172,7 @@ function writeTwiddles(kernels: Kernels, at: number, start: bigint, ratio: bigin
     stride === 0 ? [start] : Array.from({ length: lanes }, (_, l) => Fr.mul(start, Fr.pow(ratio, BigInt(l * run))));
   writePack(kernels, value, starts, words);
   writePack(kernels, step, [ratio], words);
-  for (let j = 0; j < run; j++) {
-    for (let i = 0; i < TWIDDLE_ROWS; i++) {
-      kernel.fr_ntt_row(at + j * TWIDDLE_BYTES + i * TWIDDLE_ROW_BYTES, stride, value, work + i * packBytes);
-    }
-    kernel.fr_mul(value, value, step);
-  }
+  kernel.fr_ntt_twiddles(at, stride, value, step, work, run);
 }
 
 /** Returns the byte offset of element i within an NTT array: the offset of its pack plus that of its lane. */

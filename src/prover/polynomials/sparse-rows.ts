@@ -54,6 +54,18 @@ const ZERO = 0;
 const ONE = -1;
 const MINUS_ONE = -2;
 
+/** The result of the first pass over the coefficients. It is plain data, so another thread can make the second pass. */
+export interface RowCounts {
+  /** Number of terms that need a multiplication, by matrix and row. */
+  readonly products: Uint32Array;
+  /** Number of terms with coefficient +-1, which need no multiplication, by matrix and row. */
+  readonly units: Uint32Array;
+  readonly cells: number;
+  /** For each matrix, the indices of the non-empty rows in the order in which the kernel evaluates them. */
+  readonly orders: readonly Uint32Array[];
+  readonly programWords: readonly number[];
+}
+
 /**
  * A two-pass builder of row programs: the constructor counts the terms and sorts the rows, and `write` encodes the
  * rows.
@@ -63,44 +75,36 @@ export class SparseRowsBuilder {
   readonly #wires: number;
   readonly #lanes: number;
   readonly #chunks: CoefficientChunks;
-  /**
-   * Number of terms that need a multiplication, by matrix and row. Terms with coefficient +-1 need no multiplication
-   * and are counted in `#units` instead.
-   */
-  readonly #products: Uint32Array;
-  readonly #units: Uint32Array;
-  #cells = 1;
-  /** For each matrix, the indices of the non-empty rows in the order in which the kernel evaluates them. */
-  readonly #orders: readonly Uint32Array[];
-  readonly #programWords: readonly number[];
+  readonly counts: RowCounts;
 
-  constructor(domain: RowLayout, lanes: number, wires: number, chunks: CoefficientChunks) {
+  /** `counts` may be those of an earlier builder with the same arguments. */
+  constructor(domain: RowLayout, lanes: number, wires: number, chunks: CoefficientChunks, counts?: RowCounts) {
     this.#domain = domain;
     this.#wires = wires;
     this.#lanes = lanes;
     this.#chunks = chunks;
-    this.#products = new Uint32Array(2 * domain.size);
-    this.#units = new Uint32Array(2 * domain.size);
+    this.counts = counts ?? this.#count();
+  }
+
+  #count(): RowCounts {
+    const { size } = this.#domain;
+    const terms = { products: new Uint32Array(2 * size), units: new Uint32Array(2 * size) };
     const cells = new CoefficientCells();
-    for (const entries of this.#checkedChunks()) this.#countTerms(entries, cells);
-    this.#cells = cells.count;
-    this.#orders = [this.#order(0), this.#order(1)];
-    this.#programWords = this.#orders.map((order, matrix) => {
-      let words = 0;
-      for (let i = 0; i < order.length; i += lanes)
-        words += bandWords(this.#lanes, this.#termsPerRow(matrix, order, i));
-      return words;
-    });
+    for (const entries of this.#checkedChunks()) countTerms(terms, size, entries, cells);
+    const matrices = [0, 1].map((matrix) => termsOf(terms, size, matrix));
+    const orders = matrices.map(orderRows);
+    const programWords = matrices.map((matrix, i) => programLength(matrix, orders[i] as Uint32Array, this.#lanes));
+    return { ...terms, cells: cells.count, orders, programWords };
   }
 
   /** One more than the index of the last non-empty row. */
   get rowsEnd(): number {
-    return this.#orders.reduce((end, order) => order.reduce((most, row) => Math.max(most, row + 1), end), 0);
+    return this.counts.orders.reduce((end, order) => order.reduce((most, row) => Math.max(most, row + 1), end), 0);
   }
 
   /** Size in bytes of the encoded matrices and their coefficient values, including alignment. */
   get bytes(): number {
-    return this.#programWords.reduce((sum, words) => sum + aligned(4 * words), 0) + aligned(this.#cellsBytes);
+    return this.counts.programWords.reduce((sum, words) => sum + aligned(4 * words), 0) + aligned(this.#cellsBytes);
   }
 
   /**
@@ -108,7 +112,7 @@ export class SparseRowsBuilder {
    * lane.
    */
   get #cellsBytes(): number {
-    return (this.#cells + this.#lanes) * FIELD_CELL_STRIDE;
+    return (this.counts.cells + this.#lanes) * FIELD_CELL_STRIDE;
   }
 
   /**
@@ -120,39 +124,18 @@ export class SparseRowsBuilder {
     const { size } = this.#domain;
     const coefficients = addresses.allocate(this.#cellsBytes);
     wipeMemory(kernels.memory, coefficients, this.#cellsBytes);
-    const programs = this.#programWords.map((words) => addresses.allocate(4 * words));
+    const programs = this.counts.programWords.map((words) => addresses.allocate(4 * words));
     const words = new Uint32Array(kernels.memory.buffer);
 
     // For each matrix and row, `nextProduct` is the index in `words` for the next term that needs a multiplication.
     // `nextUnit` is the index for the next term with coefficient +-1.
     const nextProduct = new Uint32Array(2 * size);
     const nextUnit = new Uint32Array(2 * size);
-    const zeroCell = this.#wires * REFERENCE_SHIFT;
-    this.#orders.forEach((order, matrix) => {
-      let start = (programs[matrix] as number) / 4;
-      for (let i = 0; i < order.length; i += this.#lanes) {
-        const { products, units } = this.#termsPerRow(matrix, order, i);
-        words[start] = products;
-        words[start + 1] = units;
-        const targets = start + 2;
-        const first = targets + this.#lanes;
-        const end = start + bandWords(this.#lanes, { products, units });
-        // Fill the band with padding terms, which refer to a zero element. The real terms overwrite the padding later.
-        for (let word = first; word < end; word++) words[word] = zeroCell;
-        for (let step = 0; step < products; step++) {
-          const firstCoefficient = first + (2 * step + 1) * this.#lanes;
-          for (let lane = 0; lane < this.#lanes; lane++) words[firstCoefficient + lane] = 0;
-        }
-        for (let lane = 0; lane < this.#lanes; lane++) {
-          const row = order[i + lane];
-          words[targets + lane] = (row === undefined ? this.#spareTarget : elementOffset(this.#domain, row)) / 8;
-          if (row === undefined) continue;
-          nextProduct[matrix * size + row] = first + lane;
-          nextUnit[matrix * size + row] = first + 2 * this.#lanes * products + lane;
-        }
-        start = end;
-      }
-    });
+    for (const [matrix, program] of programs.entries()) {
+      // A product term of zeros has the coefficient 0, and so serves as padding.
+      wipeMemory(kernels.memory, program, 4 * (this.counts.programWords[matrix] as number));
+      this.#writeBands(words, program / 4, matrix, termsOf({ products: nextProduct, units: nextUnit }, size, matrix));
+    }
 
     const cells = new CoefficientCells();
     const lanes = this.#lanes;
@@ -181,12 +164,45 @@ export class SparseRowsBuilder {
     this.#convert(kernels, coefficients, work);
     return {
       matrices: [
-        { program: programs[0] as number, words: this.#programWords[0] as number },
-        { program: programs[1] as number, words: this.#programWords[1] as number },
+        { program: programs[0] as number, words: this.counts.programWords[0] as number },
+        { program: programs[1] as number, words: this.counts.programWords[1] as number },
       ],
       coefficients,
       wires: this.#wires,
     };
+  }
+
+  /** Writes the headers and the unit padding of a matrix's bands from `words[start]` on, and each row's first indices to `next`. */
+  #writeBands(words: Uint32Array, start: number, matrix: number, next: TermCounts): void {
+    const domain = this.#domain;
+    const lanes = this.#lanes;
+    const order = this.counts.orders[matrix] as Uint32Array;
+    const terms = termsOf(this.counts, domain.size, matrix);
+    const zeroCell = this.#wires * REFERENCE_SHIFT;
+    // A lane without a row writes its sum to the spare pack after the array.
+    const spare = domain.rows * domain.rowPacks * domain.packBytes;
+    for (let i = 0, at = start; i < order.length; i += lanes) {
+      const products = bandTerms(terms.products, order, i, lanes);
+      const units = bandTerms(terms.units, order, i, lanes);
+      const firstProduct = at + 2 + lanes;
+      const firstUnit = firstProduct + 2 * lanes * products;
+      words[at] = products;
+      words[at + 1] = units;
+      for (let lane = 0; lane < lanes; lane++) {
+        let filled = 0;
+        let target = spare;
+        if (i + lane < order.length) {
+          const row = order[i + lane] as number;
+          next.products[row] = firstProduct + lane;
+          next.units[row] = firstUnit + lane;
+          filled = terms.units[row] as number;
+          target = elementOffset(domain, row);
+        }
+        words[at + 2 + lane] = target / 8;
+        for (; filled < units; filled++) words[firstUnit + filled * lanes + lane] = zeroCell;
+      }
+      at = firstUnit + units * lanes;
+    }
   }
 
   /**
@@ -205,15 +221,11 @@ export class SparseRowsBuilder {
     kernel.fr_mul(factor, factor, kernels.element('fr_plain'));
     wipeMemory(memory, zero, packBytes);
     kernel.fr_add(factor, factor, zero);
-    for (let i = 0; i < this.#cells; i += lanes) {
+    for (let i = 0; i < this.counts.cells; i += lanes) {
       const at = cells + i * FIELD_CELL_STRIDE;
       kernel.fr_read(pack, at, FIELD_CELL_STRIDE, factor);
       kernel.fr_spread(at, pack);
     }
-  }
-
-  get #spareTarget(): number {
-    return this.#domain.rows * this.#domain.rowPacks * this.#domain.packBytes;
   }
 
   /**
@@ -232,68 +244,68 @@ export class SparseRowsBuilder {
       yield new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
     }
   }
+}
 
-  #countTerms(entries: Uint32Array, cells: CoefficientCells): void {
-    const { size } = this.#domain;
-    for (let at = 0; at < entries.length; at += ENTRY_WORDS) {
-      const index = (entries[at] as number) * size + (entries[at + 1] as number);
-      const cell = cells.indexOf(entries, at + 3);
-      const counts = cell > 0 ? this.#products : this.#units;
-      if (cell !== ZERO) counts[index] = (counts[index] as number) + 1;
-    }
-  }
+type TermCounts = Pick<RowCounts, 'products' | 'units'>;
 
-  /** Returns the non-empty rows of a matrix, ordered by decreasing term counts with a counting sort. */
-  #order(matrix: number): Uint32Array {
-    const { size } = this.#domain;
-    const products = this.#products.subarray(matrix * size, (matrix + 1) * size);
-    const units = this.#units.subarray(matrix * size, (matrix + 1) * size);
-    // The sort key clamps each count to 15 bits. Longer rows may be sorted imperfectly, which only adds padding.
-    const keyOf = (row: number): number =>
-      (Math.min(products[row] as number, 0x7fff) << 15) | Math.min(units[row] as number, 0x7fff);
-    const buckets = new Map<number, { rows: number; next: number }>();
-    for (let row = 0; row < size; row++) {
-      const bucket = buckets.get(keyOf(row));
-      if (bucket) bucket.rows++;
-      else buckets.set(keyOf(row), { rows: 1, next: 0 });
-    }
-    buckets.delete(0);
-    let count = 0;
-    for (const [, bucket] of [...buckets].sort(([a], [b]) => b - a)) {
-      bucket.next = count;
-      count += bucket.rows;
-    }
-    const order = new Uint32Array(count);
-    for (let row = 0; row < size; row++) {
-      const bucket = buckets.get(keyOf(row));
-      if (bucket === undefined) continue;
-      order[bucket.next] = row;
-      bucket.next += 1;
-    }
-    return order;
-  }
-
-  /**
-   * Examines the band of rows, one per SIMD lane, that starts at `order[i]`. Returns two maximums over those rows:
-   * `products` counts a row's terms that need a multiplication, and `units` counts its terms with coefficient +-1.
-   * Shorter rows are padded to these counts.
-   */
-  #termsPerRow(matrix: number, order: Uint32Array, i: number): { products: number; units: number } {
-    const size = this.#domain.size;
-    let products = 0;
-    let units = 0;
-    for (let j = i; j < i + this.#lanes && j < order.length; j++) {
-      const row = order[j] as number;
-      products = Math.max(products, this.#products[matrix * size + row] as number);
-      units = Math.max(units, this.#units[matrix * size + row] as number);
-    }
-    return { products, units };
+function countTerms(
+  { products, units }: TermCounts,
+  size: number,
+  entries: Uint32Array,
+  cells: CoefficientCells,
+): void {
+  for (let at = 0; at < entries.length; at += ENTRY_WORDS) {
+    const index = (entries[at] as number) * size + (entries[at + 1] as number);
+    const cell = cells.indexOf(entries, at + 3);
+    const counts = cell > 0 ? products : units;
+    if (cell !== ZERO) counts[index] = (counts[index] as number) + 1;
   }
 }
 
+/** Returns the counts of one matrix, which has `size` rows. */
+const termsOf = ({ products, units }: TermCounts, size: number, matrix: number): TermCounts => ({
+  products: products.subarray(matrix * size, (matrix + 1) * size),
+  units: units.subarray(matrix * size, (matrix + 1) * size),
+});
+
+/** Returns the non-empty rows of a matrix, ordered by decreasing term counts with a counting sort. */
+function orderRows({ products, units }: TermCounts): Uint32Array {
+  const buckets = new Map<number, number[]>();
+  for (let row = 0; row < products.length; row++) {
+    // The sort key clamps each count to 15 bits. Longer rows may be sorted imperfectly, which only adds padding.
+    const key = (Math.min(products[row] as number, 0x7fff) << 15) | Math.min(units[row] as number, 0x7fff);
+    if (key === 0) continue;
+    const rows = buckets.get(key);
+    if (rows) rows.push(row);
+    else buckets.set(key, [row]);
+  }
+  const order = new Uint32Array([...buckets.values()].reduce((sum, rows) => sum + rows.length, 0));
+  let next = 0;
+  for (const [, rows] of [...buckets].sort(([a], [b]) => b - a)) {
+    order.set(rows, next);
+    next += rows.length;
+  }
+  return order;
+}
+
+/** Returns the largest count among the rows of the band that starts at `order[i]`. Shorter rows are padded to it. */
+function bandTerms(counts: Uint32Array, order: Uint32Array, i: number, lanes: number): number {
+  let most = 0;
+  for (let j = i; j < i + lanes && j < order.length; j++) most = Math.max(most, counts[order[j] as number] as number);
+  return most;
+}
+
+/** Returns the length in 32-bit words of a matrix's row program. */
+function programLength({ products, units }: TermCounts, order: Uint32Array, lanes: number): number {
+  let words = 0;
+  for (let i = 0; i < order.length; i += lanes) {
+    words += bandWords(lanes, bandTerms(products, order, i, lanes), bandTerms(units, order, i, lanes));
+  }
+  return words;
+}
+
 /** Returns the length in 32-bit words of a band of rows with the given numbers of terms per row. */
-const bandWords = (lanes: number, { products, units }: { readonly products: number; readonly units: number }): number =>
-  2 + lanes * (1 + 2 * products + units);
+const bandWords = (lanes: number, products: number, units: number): number => 2 + lanes * (1 + 2 * products + units);
 
 /**
  * Assigns each coefficient value an index in the coefficient array. The assignment is deterministic, so the counting
@@ -388,8 +400,7 @@ export function evaluateRows(
 ): void {
   const { program, words } = rows.matrices[matrix];
   const code = new Uint32Array(kernels.memory.buffer, program, words);
-  const skipBand = (at: number): number =>
-    at + bandWords(kernels.lanes, { products: code[at] as number, units: code[at + 1] as number });
+  const skipBand = (at: number): number => at + bandWords(kernels.lanes, code[at] as number, code[at + 1] as number);
   // Give each thread about the same number of program words instead of the same number of rows, because rows have very
   // different numbers of terms.
   const [from, to] = rangeOf(share, words);

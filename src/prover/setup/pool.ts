@@ -66,11 +66,11 @@ export class SetupPool {
     this.throwIfAborted();
     const queueMax = Number.POSITIVE_INFINITY;
     const file = new URL('../../../bundles/setup-thread.cjs', import.meta.url);
-    const workerData: ThreadKernels = { kernel, memory: kernels.memory };
+    const data: ThreadKernels = { kernel, memory: kernels.memory };
     this.#executor =
       threads === 0
         ? new InlineExecutor({ handlers: setupCalls(kernels), queueMax })
-        : new ThreadPool({ file, threads, threadsMin: 2, queueMax, workerData });
+        : new ThreadPool({ file, threads, threadsMin: 2, queueMax, data });
     signal?.addEventListener('abort', this.#onAbort, { once: true });
   }
 

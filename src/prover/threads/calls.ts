@@ -9,7 +9,7 @@
  * export default serveCalls(() => handlers); // in the thread's entry module
  * const sum = await pool.run({ kind: 'add', a: 1, b: 2 }, options); // pool is a ThreadPool<typeof handlers>
  */
-import { parentPort, workerData } from 'node:worker_threads';
+import { parentPort } from 'node:worker_threads';
 import { invariant } from '../../common/core/index.ts';
 import { type PackedError, packError } from './stacks.ts';
 
@@ -50,6 +50,11 @@ export interface CallRequest<Calls> {
   readonly shared?: SharedValues;
 }
 
+/** The ID of the shared value from which a thread creates its handlers. */
+export const DATA_ID = -1;
+/** The kind of a call that does nothing, and needs no handlers. */
+export const PING = 'ping';
+
 /**
  * The thread's response. `events` repeats all events that the handler emitted. The response uses a different message
  * port and may overtake those events, in which case the pool delivers the missing events from this list.
@@ -65,7 +70,7 @@ export interface CallEvent<Event> {
 }
 
 /**
- * Returns the default export of a thread's entry module. `create` receives the pool's `workerData` before the first
+ * Returns the default export of a thread's entry module. `create` receives the value of `ThreadPool.setData` before the first
  * call, and a map that holds the shared values during each call.
  *
  * The returned function never throws, so that a rejection in the pool always means that the thread was lost. Its
@@ -77,6 +82,7 @@ export function serveCalls<Calls, Data>(
   let handlers: Calls | Promise<Calls> | undefined;
   const shared = new Map<number, unknown>();
   return async ({ id, call, sharedId, shared: values = [] }) => {
+    if (call.kind === PING) return { ok: undefined };
     for (const [key, value] of values) if (!shared.has(key)) shared.set(key, value);
     if (sharedId !== undefined && !shared.has(sharedId)) return null;
     const events: unknown[] = [];
@@ -85,7 +91,7 @@ export function serveCalls<Calls, Data>(
       parentPort?.postMessage({ id, event } satisfies CallEvent<unknown>);
     };
     try {
-      handlers ??= create(workerData, shared);
+      handlers ??= create(shared.get(DATA_ID) as Data, shared);
       return { ok: await handleCall<Calls, Call<Calls>>(await handlers, call, emit), events };
     } catch (error) {
       return { error: packError(error), events };

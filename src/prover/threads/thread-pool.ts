@@ -9,10 +9,18 @@
  * on an additional thread if the borrowed ones stay busy. A pool of n threads therefore has at most 2n - 1, and one more
  * with `hasSpareThread`.
  */
-import type { Worker } from 'node:worker_threads';
+import { getEnvironmentData, type Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
 import { messageOf, timerMs, ZkraftError } from '../../common/core/index.ts';
-import type { Call, CallEvent, CallRequest, CallResponse, CallResult } from './calls.ts';
+import {
+  type Call,
+  type CallEvent,
+  type CallRequest,
+  type CallResponse,
+  type CallResult,
+  DATA_ID,
+  PING,
+} from './calls.ts';
 import { abortedError, closedError, queueFullError, timeoutError } from './errors.ts';
 import { allowManyListeners, type CallOptions, type Executor } from './executor.ts';
 import { sourceMapFlags, unpackError } from './stacks.ts';
@@ -27,6 +35,10 @@ import { sourceMapFlags, unpackError } from './stacks.ts';
 const THREAD_EXEC_ARGV = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
   ? ['--no-experimental-require-module']
   : [];
+
+/** Returns the flags for the modules that the CLI wants every thread to load, which is how they get its code cache. */
+const preloadFlags = (): string[] =>
+  ((getEnvironmentData('zkraft.preload') ?? []) as string[]).map((path) => `--require=${path}`);
 
 /**
  * Deno reports the exit of a terminated thread while the thread is still running and writing to shared memory. A
@@ -61,8 +73,8 @@ export interface PoolOptions {
    */
   readonly hasSpareThread?: boolean | undefined;
   readonly queueMax: number;
-  /** Value passed to each thread as `workerData` when it starts. */
-  readonly workerData?: unknown;
+  /** See `ThreadPool.setData`. */
+  readonly data?: unknown;
 }
 
 interface Queued<Calls, Event> {
@@ -87,7 +99,6 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   /** Threads that may have been terminated and have not exited, each with a promise of its exit. */
   readonly #exits = new Map<Worker, Promise<unknown>>();
   readonly #shared = new Map<number, unknown>();
-  #sharedId: number | undefined;
   #lastId = 0;
   /** Defined while the threads are being replaced. Called when no call is running. */
   #onDrained: (() => void) | undefined;
@@ -95,6 +106,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
 
   constructor(options: PoolOptions) {
     this.threads = options.threads;
+    if (options.data !== undefined) this.setData(options.data);
     this.#options = options;
     this.#piscina = this.#startThreads();
   }
@@ -106,9 +118,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       minThreads: Math.min(options.threads, options.threadsMin ?? options.threads),
       idleTimeout: hasNodeTimers() ? IDLE_MS : Number.POSITIVE_INFINITY,
       maxThreads: options.threads,
-      execArgv: [...THREAD_EXEC_ARGV, ...sourceMapFlags()],
+      execArgv: [...THREAD_EXEC_ARGV, ...sourceMapFlags(), ...preloadFlags()],
       recordTiming: false,
-      ...(options.workerData === undefined ? {} : { workerData: options.workerData }),
     });
     piscina.on('message', (message: CallEvent<Event>) => {
       const entry = this.#running.get(message?.id);
@@ -182,6 +193,17 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       enqueue(this.#waiting, entry);
       this.#dispatch();
     });
+  }
+
+  /** Sets the value from which each thread creates its handlers. Call this before the first call or `share`. */
+  setData(data: unknown): void {
+    this.#shared.set(DATA_ID, data);
+  }
+
+  /** Resolves when the first threads have loaded their code. If they fail to, the next call reports that. */
+  async waitForThreads(): Promise<void> {
+    const ping = () => this.run({ kind: PING } as never, { timeoutMs: IDLE_MS, accepted: true });
+    await Promise.allSettled(Array.from({ length: this.alive }, ping));
   }
 
   #newId(): number {
@@ -284,7 +306,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   }
 
   async #post({ id, call, stop: { signal } }: Queued<Calls, Event>): Promise<CallResponse<Event>> {
-    const request: CallRequest<Calls> = { id, call, sharedId: this.#sharedId };
+    const request: CallRequest<Calls> = { id, call, sharedId: [...this.#shared.keys()].at(-1) };
     const run = (message: CallRequest<Calls>) => {
       try {
         // The thread receives the message in `serveCalls` in src/prover/threads/calls.ts.
@@ -317,9 +339,9 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   }
 
   share(value: unknown): number {
-    this.#sharedId = this.#newId();
-    this.#shared.set(this.#sharedId, value);
-    return this.#sharedId;
+    const id = this.#newId();
+    this.#shared.set(id, value);
+    return id;
   }
 
   async replaceThreads(): Promise<void> {
@@ -328,8 +350,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       if (this.#running.size === 0) resolve();
     });
     await this.#stopThreads();
-    this.#shared.clear();
-    this.#sharedId = undefined;
+    for (const id of this.#shared.keys()) if (id !== DATA_ID) this.#shared.delete(id);
     this.#onDrained = undefined;
     if (this.#closing) return;
     this.#piscina = this.#startThreads();

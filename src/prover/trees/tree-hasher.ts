@@ -124,7 +124,7 @@ export class TreeHasher implements AsyncDisposable {
       threads: this.threads,
       threadsMin: 1,
       queueMax: QUEUE_MAX,
-      workerData: { kernel: this.#kernel } satisfies TreeThreadData,
+      data: { kernel: this.#kernel } satisfies TreeThreadData,
     });
     const options = { timeoutMs: CALL_TIMEOUT_MS, isUrgent: call.kind !== 'block' && call.kind !== 'words' };
     // In the thread, `call.kind` selects a handler of `hashCalls` in src/prover/trees/hash-calls.ts.

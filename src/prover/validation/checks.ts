@@ -11,6 +11,7 @@ import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNA
 import { readWitness } from '../backends/proof-steps.ts';
 import { Scheduler } from '../backends/scheduler.ts';
 import { TABLE_BYTES_MAX, WasmBackend } from '../backends/wasm/backend.ts';
+import { startThreads } from '../create-prover.ts';
 import {
   openR1cs,
   openZkey,
@@ -21,7 +22,7 @@ import {
 } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { openFile, selectKernels } from '../node/index.ts';
-import { PooledProver, startThreads } from '../prover.ts';
+import { PooledProver } from '../prover.ts';
 import { checkFoldedPoints, openKey, openPowers, verifyCeremony } from '../setup/ceremony/index.ts';
 import {
   countConstraints,
@@ -269,7 +270,10 @@ async function loadAndProve(
   const spareBytes = (memoryBytesMax - needs.validationBytes.withSample) / 2;
   const tableBytesMax = sample ? Math.floor(Math.min(TABLE_BYTES_MAX, spareBytes)) : 0;
   const selected = await selectKernels('auto');
-  const threads = await startThreads(0, 1, { kernels: selected, rewriteCalculators: rewrite === 'applied' });
+  const threads = await startThreads(0, 1, async () => ({
+    kernels: selected,
+    rewriteCalculators: rewrite === 'applied',
+  }));
   // The watchdog limits the memory that this process really uses.
   const scheduler = new Scheduler(threads, { queueMax: 1, memoryBytesMax: Number.POSITIVE_INFINITY });
   const backend = new WasmBackend({ selected, circuitsMax: 1, tableBytesMax, isLoadOnly: !sample }, threads, scheduler);

@@ -4,8 +4,9 @@ import { it } from 'node:test';
 import { type Backend, proveSequentially } from '../../../src/prover/backends/backend.ts';
 import type { ProofInput } from '../../../src/prover/backends/proof-steps.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
+import { startThreads } from '../../../src/prover/create-prover.ts';
 import { createProver, type ProveResult, type Prover, selectKernels } from '../../../src/prover/internal.ts';
-import { PooledProver, startThreads } from '../../../src/prover/prover.ts';
+import { PooledProver } from '../../../src/prover/prover.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 
 const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
@@ -18,7 +19,7 @@ const prove = async (input: ProofInput): Promise<ProveResult> =>
   'signals' in input && input.signals.a === 3 ? valid : { ...valid, publicSignals: valid.publicSignals.map(() => '1') };
 
 async function proverOf(batches: Pick<Backend, 'proveBatch'>): Promise<Prover> {
-  const threads = await startThreads(0, 8, { kernels: await selectKernels() });
+  const threads = await startThreads(0, 8, async () => ({ kernels: await selectKernels() }));
   const scheduler = new Scheduler(threads, { queueMax: 8, memoryBytesMax: 2 ** 30 });
   const backend: Backend = { warm: async () => {}, prove: (_, input) => prove(input), ...batches };
   return new PooledProver('forger', backend, { threads, scheduler });

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { estimateCost, witnessBytesMax } from '../../../src/prover/artifacts/cost.ts';
 import { batchAreaBytes, WasmHost } from '../../../src/prover/backends/wasm/index.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
+import { startThreads } from '../../../src/prover/create-prover.ts';
 import { openZkey } from '../../../src/prover/formats/index.ts';
 import {
   type BatchItem,
@@ -14,7 +15,6 @@ import {
   selectKernels,
 } from '../../../src/prover/internal.ts';
 import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
-import { startThreads } from '../../../src/prover/prover.ts';
 import { CALCULATOR_CACHE_BYTES, isLargeCalculator } from '../../../src/prover/witness/limits.ts';
 import { leb128 } from '../../../src/prover/witness/module.ts';
 import { type Row, writeR1cs } from '../../support/chain-circuit.ts';
@@ -63,7 +63,7 @@ it('snarkjs accepts the proofs that threads compute in several memories at once'
 });
 
 it('a thread can use all of a memory that grew while the thread was receiving it', async (t) => {
-  const threads = await startThreads(1, 0, { kernels: await selectKernels('auto') });
+  const threads = await startThreads(1, 0, async () => ({ kernels: await selectKernels('auto') }));
   t.after(() => threads.close());
   // A long message takes milliseconds to receive, so that the growth often falls in that time.
   let onSent = (): void => {};

@@ -106,7 +106,7 @@ function prepareEffect(step: Call<PrepareCalls>): Effect {
     case 'count-points':
       return { result: step.sources.map(({ from, to, group }) => (to - from) / (group === 'g2' ? 2 : 1)) };
     case 'measure-quotient':
-      return { result: quotientBytes(step.key) };
+      return { result: { planBytes: quotientBytes(step.key) } };
     case 'write-quotient': {
       const result = { at: step.at, bytes: quotientBytes(step.key) };
       return { exclusive: [result, { at: step.workAt, bytes: planWorkBytes(kernels) }], result };

@@ -78,6 +78,18 @@ describe('reference field arithmetic', () => {
     assert.ok(Fq12.equals(sixth, Fq12.conjugate(a)), 'conjugation is the sixth power of Frobenius');
   });
 
+  it('inversion is correct if the Euclidean algorithm has large quotients, or only the quotient 1', () => {
+    const fibonacci = [1n, 1n];
+    while (fibonacci.length < 360) fibonacci.push((fibonacci.at(-1) as bigint) + (fibonacci.at(-2) as bigint));
+    const powers = Array.from({ length: 254 }, (_, bit) => 1n << BigInt(bit));
+    for (const F of [Fq, Fr]) {
+      const golden = (F.modulus * (fibonacci[358] as bigint)) / (fibonacci[359] as bigint);
+      for (const a of [golden, ...powers.flatMap((power) => [power, F.modulus - power, F.modulus / (power + 1n)])]) {
+        assert.equal(F.inverse(a), F.pow(a, F.modulus - 2n), String(a));
+      }
+    }
+  });
+
   it('batchInverse matches individual inversion and maps zero to zero', () => {
     const values = [0n, ...Array.from({ length: 20 }, fq), 0n, 1n, Fq.modulus - 1n, 0n];
     const inverses = batchInverse(Fq, values);

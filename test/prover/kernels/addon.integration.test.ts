@@ -5,11 +5,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { createProverOn, startThreads } from '../../../src/prover/create-prover.ts';
 import { circuitFromFiles, createProver } from '../../../src/prover/index.ts';
 import { type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import { addonPath, loadAddon, NATIVE_TIERS, type NativeTier } from '../../../src/prover/node/addon.ts';
 import { selectNative } from '../../../src/prover/node/kernel-tiers.ts';
-import { createProverOn, startThreads } from '../../../src/prover/prover.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { AVX512_SKIP, NATIVE_SKIP, NATIVE_TIER_NAMES, TIER_SKIPS, testKernels } from '../../support/kernels.ts';
@@ -138,8 +138,11 @@ for (const tier of NATIVE_TIERS) {
       const chain = chainCircuit(10);
       const circuit = await circuitFromFiles({ zkey: (await cachedSetup(chain.r1cs)).zkey });
       const prove = async (path: string) => {
-        const start: typeof startThreads = (threads, queueMax, { kernels }) =>
-          startThreads(threads, queueMax, { kernels: kernels && { ...kernels, addon: { path, tier } } });
+        const start: typeof startThreads = (threads, queueMax, getData) =>
+          startThreads(threads, queueMax, async () => {
+            const { kernels } = await getData();
+            return { kernels: kernels && { ...kernels, addon: { path, tier } } };
+          });
         await using prover = await createProverOn(start, { kernel: tier, threads: 1 });
         return await prover.proveWitness(circuit, writeWtns(chain.witness(3n, 5n)));
       };

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { toWords } from '../../../src/prover/formats/index.ts';
 import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import {
   BucketMsm,
+  countFullScalars,
   type GroupName,
   type MsmShape,
   msmWorkBytes,
@@ -15,7 +15,6 @@ import {
   sliceTable,
   widestShape,
 } from '../../../src/prover/msm/index.ts';
-import { magnitudeBits } from '../../../src/prover/msm/recode.ts';
 import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { Bump, expectedMsm, naiveMsm, tableOf, writeScalars } from './fixtures.ts';
@@ -119,13 +118,21 @@ const MAGNITUDES = Array.from({ length: 253 }, (_, i) => 1n << BigInt(i)).flatMa
   low + random.bigintBelow(low),
 ]);
 
-it('magnitudeBits never underestimates the bit length of a magnitude, and is at most four bits too high for magnitudes below 2^200', () => {
-  assert.equal(magnitudeBits(toWords(0n), 0), 0);
+it('the work of a scalar is that of at least 20 bits, and at most four bits too high for magnitudes below 2^200', async () => {
+  const kernels = await testKernels('int2', MEMORY_BYTES);
+  const bump = new Bump();
+  const [indicesAt, scalarsAt] = [bump.allocate(4), bump.allocate(32)];
+  new Uint32Array(kernels.memory.buffer, indicesAt, 1).fill(0);
+  const bitsOf = (scalar: bigint): number => {
+    writeScalars(kernels, scalarsAt, [scalar]);
+    return Math.round(254 * countFullScalars(kernels, { indicesAt, points: 1 }, scalarsAt));
+  };
+  assert.equal(bitsOf(0n), 0);
   // Subtracting these values from r borrows across a word boundary, or would do so if the value were larger by 1.
   const borrowing = [1, 2, 3, 4, 5, 6, 7].flatMap((words) => [0n, 1n].map((k) => BigInt.asUintN(32 * words, R) + k));
   for (const magnitude of [...MAGNITUDES, ...borrowing, R / 2n].filter((value) => value <= R / 2n)) {
     for (const scalar of [magnitude, R - magnitude]) {
-      const excess = magnitudeBits(Uint32Array.of(7, ...toWords(scalar)), 1) - magnitude.toString(2).length;
+      const excess = bitsOf(scalar) - Math.max(20, magnitude.toString(2).length);
       assert.ok(excess >= 0 && (excess <= 4 || magnitude >= 2n ** 200n), `${excess} extra bits for ${scalar}`);
     }
   }
@@ -144,7 +151,8 @@ describe('BucketMsm', () => {
       R / 2n - (1n << bit),
       BigInt.asUintN(Number(bit), R) + 1n,
     ]);
-    const magnitudes = [...MAGNITUDES, ...boundaries];
+    // The largest magnitude meets every multiple of r.
+    const magnitudes = [...MAGNITUDES, ...boundaries, ...Array<bigint>(16).fill(R / 2n)];
     const logarithms = smallLogarithms(magnitudes.length);
     const lists = [magnitudes, magnitudes.map((magnitude) => R - magnitude)];
     const expected = lists.map((list) => expectedMsm('g1', logarithms, list));
@@ -152,12 +160,27 @@ describe('BucketMsm', () => {
       ...[16, 23, 32, 84].map((passes) => ({ ...plainShape('g1'), passes })),
       { group: 'g1', spacingBits: 13, stored: 20, passes: 1 },
       { group: 'g1', spacingBits: 32, stored: 8, passes: 5 },
+      // With 3 to 10 spare bits, multiples of r are subtracted. The narrowest digits have the smallest range.
+      { group: 'g1', spacingBits: 257, stored: 1, passes: 85 },
+      { group: 'g1', spacingBits: 6, stored: 43, passes: 2 },
+      { group: 'g1', spacingBits: 12, stored: 22, passes: 4 },
       // The last round of passes that run side by side is shorter than the others.
       { ...plainShape('g1'), passes: 32, sets: 7 },
       { group: 'g1', spacingBits: 32, stored: 8, passes: 5, sets: 3 },
     ];
     for (const shape of shapes)
       assert.deepEqual(computeMsms(kernels, shape, logarithms, lists), expected, JSON.stringify(shape));
+  });
+
+  it('an MSM is correct for any number of the scalars 1 and -1, whose points repeat and cancel', () => {
+    for (const count of [1, 2, 3, 1_023, 1_025, 5_000]) {
+      const logarithms = Array.from({ length: count }, () => 1 + random.below(3));
+      const bits = logarithms.map(() => [1n, R - 1n, 1n, 0n][random.below(4)] as bigint);
+      const lists = [bits, bits.with(0, R - 2n), bits.map(() => 1n)];
+      const expected = lists.map((list) => expectedMsm('g1', logarithms, list));
+      for (const passes of [20, 84])
+        assert.deepEqual(computeMsms(kernels, { ...plainShape('g1'), passes }, logarithms, lists), expected);
+    }
   });
 
   it('the scratch space for widestShape suffices for the shapes that planMsm chooses, for any table size and budget', () => {

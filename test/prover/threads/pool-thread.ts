@@ -4,9 +4,11 @@ import { threadId } from 'node:worker_threads';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { serveCalls } from '../../../src/prover/threads/index.ts';
 
+let data: unknown;
 let shared: ReadonlyMap<number, unknown>;
 
 const handlers = {
+  data: () => data,
   read: ({ id }: { readonly id: number }) => shared.get(id),
   /** Writes this thread's ID to the shared array `cell`, and never returns. */
   occupy({ cell }: { readonly cell: Int32Array }) {
@@ -44,7 +46,8 @@ const handlers = {
 
 export type TestCalls = typeof handlers;
 
-const serve = serveCalls((_, values) => {
+const serve = serveCalls((given, values) => {
+  data = given;
   shared = values;
   return handlers;
 });

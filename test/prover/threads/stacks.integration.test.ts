@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { inspect } from 'node:util';
 import { ZkraftError } from '../../../src/common/index.ts';
+import { startThreads } from '../../../src/prover/create-prover.ts';
 import { selectKernels } from '../../../src/prover/node/index.ts';
-import { startThreads } from '../../../src/prover/prover.ts';
 import { runInChild } from '../../../src/prover/threads/child.ts';
 import { packError, unpackError } from '../../../src/prover/threads/stacks.ts';
 import { withSourcePositions } from '../../runner/source-maps.ts';
@@ -23,7 +23,7 @@ function firstSourceLine(stack: string): string {
 /** Causes a TypeError in the bundle of the proving threads, with a call that lacks its items. */
 async function provingThreadStack(): Promise<string> {
   const { verificationKey } = await cachedSetup((await cachedCompile(SQUARE_CIRCUIT)).r1cs);
-  const threads = await startThreads(1, 1, { kernels: await selectKernels() });
+  const threads = await startThreads(1, 1, async () => ({ kernels: await selectKernels() }));
   const call = threads.run({ kind: 'verify-batch', verificationKey } as never, { timeoutMs: TIMEOUT_MS });
   return await stackOf(call).finally(() => threads.close());
 }

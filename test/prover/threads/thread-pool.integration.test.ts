@@ -287,6 +287,17 @@ describe('ThreadPool with threads on demand', () => {
     await until(async () => (await pool.run({ kind: 'wait', ms: 1 }, LONG)) === threadId);
   });
 
+  it('threads that started before setData() receive the data, as do those that replace them', async (t) => {
+    const pool = new ThreadPool<TestCalls>({ file: FILE, threads: 2, queueMax: 3 });
+    t.after(() => pool.close());
+    await pool.waitForThreads();
+    pool.setData('late');
+    const read = () => Promise.all([1, 2].map(() => pool.run({ kind: 'data' }, LONG)));
+    assert.deepEqual(await read(), ['late', 'late']);
+    await pool.replaceThreads();
+    assert.deepEqual(await read(), ['late', 'late']);
+  });
+
   it('old and new threads receive the shared values, which replaceThreads() frees after the running calls', async (t) => {
     const pool = new ThreadPool<TestCalls>({ file: FILE, threads: 2, threadsMin: 1, queueMax: 9 });
     t.after(() => pool.close());

@@ -115,7 +115,8 @@ function variablePairing(...of: readonly (readonly [G1Point, G2Point])[]): Fq12E
 }
 
 function fixedPairing(p: G1Point, point: G2Point): Fq12Element {
-  writeFixedLines(memory, lines, finite(point));
+  putPair(0, p, point);
+  writeFixedLines(tower, lines, pairs[0] as (typeof pairs)[number], work);
   const { x, y } = finite(p);
   memory.putFq(fixedPoint, Fq.mul(x, Fq.inverse(y)));
   memory.putFq(fixedPoint + memory.packBytes, Fq.inverse(y));

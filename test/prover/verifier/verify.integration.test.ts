@@ -141,6 +141,16 @@ describe('the kernel verifier', () => {
           [9n, Fr.modulus - 9n],
           [Fr.modulus - 1n, 0n],
           [3n, 3n],
+          [1n, 1n],
+        ],
+      ],
+      // Signals that are 1 are added in pairs.
+      [
+        [2n, 3n, 5n, 7n, 11n],
+        [
+          [1n, 1n, 1n, 1n],
+          [1n, 0n, 1n, 1n],
+          [0n, 1n, 6n, 1n],
         ],
       ],
     ];

@@ -11,7 +11,15 @@ import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts
 import { type Groth16Proof, R_WORDS, type Witness } from '../../formats/index.ts';
 import { type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { aligned } from '../../kernels/memory-regions.ts';
-import { additionsOf, addPoints, estimateMsm, type PlainPoint, type PointTable, planMsm } from '../../msm/index.ts';
+import {
+  additionsOf,
+  addPoints,
+  countFullScalars,
+  estimateMsm,
+  type PlainPoint,
+  type PointTable,
+  planMsm,
+} from '../../msm/index.ts';
 import type { Sharing } from '../../types.ts';
 import {
   type BlindingContext,
@@ -38,6 +46,8 @@ export class IncrementalProver {
   readonly #workAt: number;
   readonly #cache: IncrementalState;
   #additions = 0;
+  /** The additions for recomputing each cached result. They vary little, so the first witness stands for all. */
+  #alone: Readonly<Record<CachedMsm, number>> | undefined;
 
   /**
    * Continues from the state at address `at`. The address must be 128-byte aligned and point to `batchAreaBytes`
@@ -64,13 +74,13 @@ export class IncrementalProver {
     const cache = this.#cache;
     this.#additions = 0;
     writeWitness(kernels, circuit, witness, at);
-    const alone = { a: this.#estimate('a', at), b2: this.#estimate('b2', at), c: this.#estimate('c', at) };
-    const wiresChanged = this.#updateMsms(alone);
+    this.#alone ??= { a: this.#estimate('a', at), b2: this.#estimate('b2', at), c: this.#estimate('c', at) };
+    const wiresChanged = this.#updateMsms(this.#alone);
     computeQuotient(kernels, circuit, at);
     const c = addPoints(cache.read('c'), this.#msm('h', at));
     const msms = { a: cache.read('a'), b2: cache.read('b2'), c };
     const { h } = circuit.tables;
-    const additionsAlone = Object.values(alone).reduce((sum, each) => sum + each, plannedAdditions(h, h.points));
+    const additionsAlone = Object.values(this.#alone).reduce((sum, each) => sum + each, plannedAdditions(h, h.points));
     return {
       proof: blindMsms(circuit, msms, blinding),
       sharing: { wiresChanged, wires: circuit.wires, additions: this.#additions, additionsAlone },
@@ -93,7 +103,7 @@ export class IncrementalProver {
     const differencesAt = cache.witnessAt;
     const changed = wasValid ? replaceWithDifferences(buffer, differencesAt, at, wires) : wires;
     for (const name of CACHED_MSMS) {
-      const isIncremental = wasValid && this.#estimate(name, differencesAt) < alone[name];
+      const isIncremental = wasValid && this.#isCheaper(name, differencesAt, alone[name]);
       cache.write(
         name,
         isIncremental ? addPoints(cache.read(name), this.#msm(name, differencesAt)) : this.#msm(name, at),
@@ -102,6 +112,13 @@ export class IncrementalProver {
     new Uint8Array(buffer).copyWithin(cache.witnessAt, at, at + wires * WORDS_BYTES);
     cache.isValid = true;
     return changed;
+  }
+
+  /** Returns whether an MSM takes fewer than `additions`. Searches for equal scalars only if that depends on them. */
+  #isCheaper(name: CachedMsm, valuesAt: number, additions: number): boolean {
+    const table = this.#circuit.tables[name];
+    const scalars = countFullScalars(this.#kernels, table, valuesAt + scalarsOffset(this.#circuit, name));
+    return plannedAdditions(table, scalars) < additions || this.#estimate(name, valuesAt) < additions;
   }
 
   /** Estimates the number of additions in an MSM. `valuesAt` is as in `#msm`. */

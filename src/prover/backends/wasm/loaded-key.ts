@@ -34,7 +34,7 @@ import {
   splitSource,
   TABLE_SAVING,
 } from './groth16/index.ts';
-import { planWorkBytes, type QuotientPlan } from './quotient.ts';
+import { planWorkBytes } from './quotient.ts';
 
 /** Number of points per precomputation call. Each point takes up to 250 doublings. */
 const PRECOMPUTE_SLICE_POINTS = 1024;
@@ -326,14 +326,46 @@ export class LoadedKey {
   }
 }
 
+interface LoadSpace {
+  /** Allocates memory that the loaded key keeps. */
+  readonly allocate: (bytes: number) => number;
+  readonly scratch: Region;
+}
+
 /** Validates a key's points and coefficients, and stores the resulting tables in memory obtained from `allocate`. */
 async function loadSections(
   environment: KeyEnvironment,
-  { key, isStreamed }: KeyPlan,
+  plan: KeyPlan,
   verificationKey: VerificationKey,
-  { allocate, scratch }: { readonly allocate: (bytes: number) => number; readonly scratch: Region },
+  space: LoadSpace,
   options: PrepareOptions,
 ): Promise<Pick<PreparedCircuit, 'tables' | 'quotient'>> {
+  const tables = loadPoints(environment, plan, verificationKey, space, options);
+  if (environment.concurrency === 1) await tables;
+  // The coefficients cannot be divided among threads, so they do not wait for the points.
+  const { key } = plan;
+  const quotient = environment.run({ kind: 'measure-quotient', key }).then(async ({ planBytes, counts }) => {
+    // Stop if the points have been refused by now.
+    await Promise.race([tables, undefined]);
+    requireWanted(options);
+    const at = space.allocate(planBytes + planWorkBytes(environment.kernels));
+    return await environment.run({ kind: 'write-quotient', key, counts, at, workAt: at + planBytes });
+  });
+  await Promise.allSettled([tables, quotient]);
+  return { tables: await tables, quotient: await quotient };
+}
+
+function requireWanted({ signal }: PrepareOptions): void {
+  if (signal?.aborted) throw new ZkraftError('prover_aborted', 'preparing the proving key was cancelled');
+}
+
+async function loadPoints(
+  environment: KeyEnvironment,
+  { key, isStreamed }: KeyPlan,
+  verificationKey: VerificationKey,
+  { allocate, scratch }: LoadSpace,
+  options: PrepareOptions,
+): Promise<PreparedCircuit['tables']> {
   const { kernels } = environment;
   const sections = MSM_NAMES.map((name) => ({
     name,
@@ -353,17 +385,7 @@ async function loadSections(
   const header: Step = { workBytes: 0, run: () => environment.run({ kind: 'check-header', key, verificationKey }) };
   await runSteps(environment, [header, ...counting], scratch, { signal: options.signal });
 
-  let quotient: QuotientPlan | undefined;
-  // Loading the coefficients is the longest single step, so start it first.
-  const steps: Step[] = [
-    {
-      workBytes: planWorkBytes(kernels),
-      run: async (workAt) => {
-        const bytes = await environment.run({ kind: 'measure-quotient', key });
-        quotient = await environment.run({ kind: 'write-quotient', key, at: allocate(bytes), workAt });
-      },
-    },
-  ];
+  const steps: Step[] = [];
   const tables = {} as Record<MsmName, PointTable>;
   for (const { name, sources, counts } of sections) {
     const shape = plainShape(pointSource(key, name).group);
@@ -384,8 +406,7 @@ async function loadSections(
     }
   }
   await runSteps(environment, steps, scratch, options);
-  invariant(quotient !== undefined, 'loading a key must write its quotient tables');
-  return { tables, quotient };
+  return tables;
 }
 
 /** A unit of work that needs `workBytes` bytes of scratch space. `run` receives the address of that space. */
@@ -403,14 +424,14 @@ async function runSteps(
   environment: KeyEnvironment,
   steps: readonly Step[],
   scratch: Region,
-  { signal, onProgress }: PrepareOptions,
+  options: PrepareOptions,
 ): Promise<void> {
   const errors: unknown[] = [];
   const pending = [...steps];
   let finished = 0;
   const loop = async (isFirst: boolean): Promise<void> => {
     while (pending.length > 0 && errors.length === 0) {
-      if (signal?.aborted) throw new ZkraftError('prover_aborted', 'preparing the proving key was cancelled');
+      requireWanted(options);
       const step = pending[0] as Step;
       invariant(step.workBytes <= scratch.bytes, 'the scratch space must suffice for every step');
       const work = isFirst || step.workBytes === 0 ? scratch : environment.tryAllocate(step.workBytes);
@@ -418,7 +439,7 @@ async function runSteps(
       pending.shift();
       await step.run(work.at).finally(() => work === scratch || environment.free(work));
       finished += 1;
-      onProgress?.(finished / steps.length);
+      options.onProgress?.(finished / steps.length);
     }
   };
   await Promise.all(

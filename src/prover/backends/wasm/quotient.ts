@@ -56,6 +56,7 @@ import {
 import {
   type CoefficientChunks,
   evaluateRows,
+  type RowCounts,
   type SparseRows,
   SparseRowsBuilder,
   wireCellsBytes,
@@ -97,6 +98,8 @@ export interface QuotientOptions extends Pick<DomainOptions, 'rowMax'> {
    * Whether the key has folded points, which need different scalars (see docs/design/kernels.md). Defaults to false.
    */
   readonly folded?: boolean;
+  /** The `counts` of an earlier builder for the same key, which save a pass over the coefficients. */
+  readonly counts?: RowCounts | undefined;
 }
 
 /** Maximum number of shares into which a stage can be divided. Each share has its own scratch space. */
@@ -135,7 +138,7 @@ export class QuotientBuilder {
     shape: PackShape,
     header: Pick<ZkeyHeader, 'domainSize' | 'wires'>,
     coefficients: CoefficientChunks,
-    { folded = false, ...options }: QuotientOptions = {},
+    { folded = false, counts, ...options }: QuotientOptions = {},
   ) {
     this.#shape = shape;
     this.#domainSize = header.domainSize;
@@ -144,7 +147,11 @@ export class QuotientBuilder {
     this.#options = { ...options, isShifted: !folded };
     const { domain, bytes } = layOutDomain(shape, header.domainSize, 0, this.#options);
     this.#domainBytes = bytes;
-    this.#rows = new SparseRowsBuilder(domain, shape.lanes, header.wires, coefficients);
+    this.#rows = new SparseRowsBuilder(domain, shape.lanes, header.wires, coefficients, counts);
+  }
+
+  get counts(): RowCounts {
+    return this.#rows.counts;
   }
 
   /**

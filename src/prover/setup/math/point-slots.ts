@@ -52,7 +52,7 @@ export class PointSlots extends SlotBatch {
       const piece = { ...source, from, to: Math.min(from + PIECE, source.to) };
       const slot = first + from - source.from;
       const count = piece.to - from;
-      const points = source.allowsInfinity ? countFinitePoints(piece) : count;
+      const points = countFinitePoints(piece);
       const at = 16 * this.reference(slot);
       const table = { ...plainShape(this.group), points, at, indicesAt: indices.byteOffset };
       readPoints(this.#kernels, piece, table, this.#stagingAt);

@@ -154,7 +154,7 @@ class BlockSums {
     this.#layout = layoutOf(product);
     const { group, wires, targets, slots } = this.#layout;
     this.#slots = new PointSlots(kernels, group, slots, workAt + slotQueueBytes(targets));
-    this.#queue = new SlotQueue(this.#slots, targets, workAt);
+    this.#queue = new SlotQueue(kernels, this.#slots, targets, workAt);
     this.#slotOfWire = new Uint32Array(wires);
   }
 

@@ -124,14 +124,14 @@ describe('WasmHost', () => {
         };
         use = fixture.use('key', zkey);
         // The first calls start before `use` returns.
+        const started = Math.max(last, calls.length);
         if (!fails && calls.length >= last) use.release();
         const { ready } = use;
         if (fails) await assert.rejects(ready, /injected failure/);
         else {
           // A load that is cancelled during its final calls completes, and the host then frees the key.
           await ready.catch((error) => assert.equal(error.code, 'prover_aborted'));
-          // The step that loads the coefficients consists of two calls, so one more call may start.
-          assert.ok(calls.length <= last + 1, `${calls.length} calls started despite cancellation at call ${last}`);
+          assert.ok(calls.length <= started, `${calls.length} calls started despite cancellation at call ${last}`);
         }
         assert.equal(host.usedBytes, 0, `call ${last}`);
       }

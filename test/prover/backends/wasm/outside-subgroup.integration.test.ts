@@ -80,7 +80,7 @@ for (const tier of TIER_NAMES) {
       const harness = await ProofHarness.create(tier, withB2Component(zkey, UNUSED, SMALL), wtnsOf(0n));
       const batch = harness.incremental();
       // The differences between the last three values wrap around r, so a component remains although the value is 0.
-      const outcomes = [0n, 1n, ORDER, 0n, R / 3n, 2n * (R / 3n), 0n].map((value) => {
+      const outcomes = [0n, 1n, ORDER, 0n, R / 3n + 1n, 2n * (R / 3n + 1n), 0n].map((value) => {
         const { proof } = batch.prove(wtnsOf(value), BLINDING);
         if (!isInG2(pointG2(proof.pi_b))) return 'outside';
         assert.deepEqual(proof, expected);

@@ -24,7 +24,7 @@ import {
   tableBytes,
   widestShape,
 } from '../../../msm/index.ts';
-import { planWorkBytes, type QuotientPlan, quotientWorkBytes } from '../quotient.ts';
+import { type QuotientPlan, quotientWorkBytes } from '../quotient.ts';
 
 /** The MSMs of a proof. B2 is first because it is the most expensive, and H is last because it needs the quotient. */
 export const MSM_NAMES = ['b2', 'a', 'c', 'h'] as const;
@@ -204,7 +204,7 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
       domainSize,
       ...parts,
       keyBytes: aligned(fixedBytes + (isStreamed ? 0 : pointBytes)),
-      loadBytes: aligned(Math.max(planWorkBytes(kernels), ...loadSteps)),
+      loadBytes: aligned(Math.max(...loadSteps)),
       checkBytes,
       proof: { sample, quotient, work, bytes: Math.max(checkBytes, work + aligned(workBytes)) },
     };

@@ -11,6 +11,7 @@ import {
 import type { Kernels } from '../../../kernels/index.ts';
 import { isSourceInSubgroup, type PointSource } from '../../../msm/index.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
+import type { RowCounts } from '../../../polynomials/sparse-rows.ts';
 import { QuotientBuilder } from '../quotient.ts';
 import { pointSource } from './circuit.ts';
 
@@ -42,12 +43,12 @@ export function checkPoints(kernels: Kernels, verifier: Verifier, source: PointS
 }
 
 /** Validates the coefficients, and returns the builder of the quotient tables. Throws `zkey_invalid`. */
-export function quotientBuilder(kernels: Kernels, key: ZkeyFile): QuotientBuilder {
+export function quotientBuilder(kernels: Kernels, key: ZkeyFile, counts?: RowCounts): QuotientBuilder {
   const { offset, length } = key.ranges.coefficients;
   // The section starts with a 4-byte entry count.
   const chunks = () =>
     readChunks(key.file, { offset: offset + 4, length: length - 4 }, CHUNK_ENTRIES * COEFFICIENT_BYTES);
-  const builder = new QuotientBuilder(kernels, key.header, chunks, { folded: key.isFolded });
+  const builder = new QuotientBuilder(kernels, key.header, chunks, { folded: key.isFolded, counts });
   const rows = pointSource(key, 'h').to;
   if (key.isFolded && builder.rowsEnd > rows) {
     const message = `invalid .zkey file: its folded points cover ${rows} rows, but its coefficients extend to row ${builder.rowsEnd - 1}`;

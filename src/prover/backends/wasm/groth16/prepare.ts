@@ -11,6 +11,7 @@ import {
   readPoints,
 } from '../../../msm/index.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
+import type { RowCounts } from '../../../polynomials/sparse-rows.ts';
 import { checkPoints, quotientBuilder, requireMatchingHeader } from './key-checks.ts';
 
 type OfKey = {
@@ -41,12 +42,20 @@ export const prepareCalls = (kernels: Kernels, verifier: Verifier) => ({
   /** Runs one step of the full check. */
   'check-points': ({ source, workAt }: OnPoints) => checkPoints(kernels, verifier, source, workAt),
 
-  /** Validates the coefficients and returns the size in bytes of the quotient tables. */
-  'measure-quotient': ({ key }: OfKey) => quotientBuilder(kernels, key).planBytes,
+  /** Validates the coefficients and returns the size in bytes of the quotient tables and the counts behind it. */
+  'measure-quotient': ({ key }: OfKey) => {
+    const { planBytes, counts } = quotientBuilder(kernels, key);
+    return { planBytes, counts };
+  },
 
   /** Writes the quotient tables at address `at`. */
-  'write-quotient': ({ key, at, workAt }: OfKey & WithScratch & { readonly at: number }) =>
-    quotientBuilder(kernels, key).write(kernels, at, workAt),
+  'write-quotient': ({
+    key,
+    counts,
+    at,
+    workAt,
+  }: OfKey & WithScratch & { readonly counts: RowCounts; readonly at: number }) =>
+    quotientBuilder(kernels, key, counts).write(kernels, at, workAt),
 
   /** Fills `table` with multiples of the points in `source`. */
   precompute: ({ table, source, workAt }: WithScratch & { readonly table: PointTable; readonly source: PointTable }) =>
