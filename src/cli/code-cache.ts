@@ -41,7 +41,9 @@ export function enableCodeCache(name: string): void {
     if (!isAbsolute(directory)) return;
     const setting = [BUNDLES, process.version, process.arch, cachedDataVersionTag()].join();
     const prefix = join(directory, sha256(setting).toString('hex', 0, 8));
-    process.once('exit', cacheIn(`${prefix}-${name}`).save);
+    const cache = cacheIn(`${prefix}-${name}`);
+    // The name in a failed run may be a mistyped command.
+    process.once('exit', (code) => code === 0 && cache.save());
     setEnvironmentData(THREAD_FILE, `${prefix}-thread`);
     // A thread pool makes its threads load these modules first.
     setEnvironmentData('zkraft.preload', [join(BUNDLES, 'code-cache.cjs')]);
@@ -114,14 +116,14 @@ function readEntries(file: string): Entries {
   }
 }
 
-/** Does nothing if the directory cannot be written, or would be inside that of another user, as under `sudo`. */
+/** Does nothing if the home directory is missing, cannot be written, or is that of another user, as under `sudo`. */
 function writeEntries(file: string, getEntries: () => Entries): void {
   const directory = dirname(file);
   const temporary = `${file}.${process.pid}.${threadId}`;
   try {
-    let existing = directory;
-    while (!fs.existsSync(existing)) existing = dirname(existing);
-    if (process.geteuid && fs.statSync(existing).uid !== process.geteuid()) return;
+    const caches = join(directory, '..', '..');
+    const { uid } = fs.statSync(fs.existsSync(caches) ? caches : dirname(caches));
+    if (process.geteuid && uid !== process.geteuid()) return;
     fs.mkdirSync(directory, { recursive: true, mode: 0o700 });
     for (const name of fs.readdirSync(directory)) {
       const path = join(directory, name);

@@ -92,9 +92,10 @@ it('a process runs without a cache if it cannot create the directory', () => {
   assert.equal(run({ env: { XDG_CACHE_HOME: source } }), 'old');
 });
 
-it('an empty HOME does not put the cache in the working directory', () => {
+it('nothing is written after a failure, or with an empty or missing home directory', () => {
   const { run, home } = installation();
-  assert.equal(run({ env: { XDG_CACHE_HOME: '', HOME: '' } }), 'old');
+  assert.throws(() => run({ before: 'process.exitCode = 2' }), { status: 2 });
+  for (const HOME of ['', join(home, 'missing')]) assert.equal(run({ env: { XDG_CACHE_HOME: '', HOME } }), 'old');
   assert.deepEqual(fs.readdirSync(home), ['node_modules']);
 });
 
