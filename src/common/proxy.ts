@@ -161,14 +161,15 @@ export function proxiedRequest(url: URL, options: https.RequestOptions): http.Cl
  * variables, and trusts only the PEM certificates in `ca`, if given. It rejects like `proxyFor`, or with a `TypeError`
  * whose `cause` is a system error or a `ProxyError`.
  *
- * The built-in `fetch` keeps connecting for 10 s after an abort, which delays the exit. `abortsConnecting` avoids that.
+ * With `prefersBuiltIn`, a request that needs neither feature uses the built-in `fetch`, which accepts compressed responses.
+ * That delays the exit: by 100 ms while V8 optimizes its HTTP parser, and by 10 s after an abort during a connection.
  */
-export function proxiedFetch(ca?: string, { abortsConnecting = false } = {}): typeof fetch {
+export function proxiedFetch(ca?: string, { prefersBuiltIn = false } = {}): typeof fetch {
   return async (input, init = {}) => {
     const url = new URL(input as string | URL);
     // With NODE_USE_ENV_PROXY, the built-in `fetch` would send even a request for loopback to the proxy.
     const hasProxy = VARIABLES.grpc.some((name) => process.env[name]);
-    if (!ca && !abortsConnecting && !hasProxy) return await fetch(url, init);
+    if (prefersBuiltIn && !ca && !hasProxy) return await fetch(url, init);
     const { method, headers, body, signal } = init;
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       proxiedRequest(url, { ca, method, headers: headers as Record<string, string>, signal: signal ?? undefined })

@@ -104,7 +104,7 @@ export const follow = gatewayCommand(
       blockRange: integerFlag(argv, 'block-range'),
       rpcUrl,
       allowPlaintext: allowsPlaintext(argv),
-      fetch: proxiedFetch(),
+      fetch: proxiedFetch(undefined, { prefersBuiltIn: true }),
       address,
       fromBlock: integerFlag(argv, 'from-block'),
       confirmations: integerFlag(argv, 'confirmations'),

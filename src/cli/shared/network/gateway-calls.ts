@@ -45,7 +45,7 @@ export async function clientOf(
 ): Promise<Client> {
   const { createClient } = await import('../../../client/node.ts');
   const { proxiedFetch, proxyForUrl } = await import('../../../common/proxy.ts');
-  const fetch = proxiedFetch(ca, { abortsConnecting: urls.length > 1 });
+  const fetch = proxiedFetch(ca);
   const client = createClient({
     url: urls,
     apiKey: apiKey || undefined,
