@@ -9,7 +9,7 @@
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
 
-import { ERROR_TABLE, type ErrorCode, explainCode } from '../common/index.ts';
+import { ERROR_TABLE, type ErrorCode, explainCode, UUID_PATTERN } from '../common/index.ts';
 import { type TObject, type TObjectOptions, type TProperties, type TSchema, Type } from './typebox.ts';
 
 /**
@@ -18,7 +18,7 @@ import { type TObject, type TObjectOptions, type TProperties, type TSchema, Type
  */
 export const ELEMENT = '^(0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$';
 export const DECIMAL = '^(0|[1-9][0-9]*)$';
-export const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$';
+export const UUID = UUID_PATTERN.source;
 
 export const DIGEST = '^[0-9a-f]{64}$';
 

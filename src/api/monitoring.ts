@@ -1,5 +1,6 @@
 /** Request and response schemas for monitoring: identity, statistics, submissions, task histories and the cluster. */
 
+import { SUBMISSION_STATUSES } from '../common/index.ts';
 import { closed, count, flag, nullable, pageLimit, successResponse, text, time } from './common.ts';
 import { scope } from './keys.ts';
 import { listFilters, listQuery, taskSummary, tasksResponse } from './tasks.ts';
@@ -60,8 +61,8 @@ export const submissionsQuery = Type.Object(
     limit: pageLimit('submissions', 20),
     cursor: listQuery.properties.cursor,
     status: Type.Optional(
-      Type.Enum(['unfinished', 'completed', 'failed', 'cancelled'], {
-        description: 'filter by status, one of unfinished, completed, failed, cancelled',
+      Type.Enum([...SUBMISSION_STATUSES], {
+        description: `filter by status, one of ${SUBMISSION_STATUSES.join(', ')}`,
       }),
     ),
     ...listFilters,

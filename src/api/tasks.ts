@@ -1,8 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/tasks. submissions.ts has the bodies of submissions. */
 
-import { type ErrorCode, explainCode } from '../common/index.ts';
+import { type ErrorCode, explainCode, TASK_STATUSES } from '../common/index.ts';
 import type { TransitionLink } from '../prover/internal.ts';
-import { TASK_STATUSES } from '../store/index.ts';
 import { FAULTS } from '../tasks/index.ts';
 import {
   closed,

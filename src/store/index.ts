@@ -98,16 +98,7 @@ export {
   type ItemResult,
 } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
-export {
-  isTerminal,
-  isUuid,
-  type ReadyTask,
-  TASK_STATUSES,
-  type TaskEvent,
-  type TaskRow,
-  type TaskStatus,
-  type TaskSummary,
-} from './tasks/rows.ts';
+export type { ReadyTask, TaskEvent, TaskRow, TaskSummary } from './tasks/rows.ts';
 export {
   type CancelRequest,
   type ClusterRow,

@@ -6,7 +6,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
-import { ZkraftError } from '../../src/common/index.ts';
+import { type TaskStatus, ZkraftError } from '../../src/common/index.ts';
 import { type ArtifactStore, estimateCost } from '../../src/prover/internal.ts';
 import type {
   CancelRequest,
@@ -21,7 +21,6 @@ import type {
   SchedulingStore,
   TaskEvent,
   TaskProjection,
-  TaskStatus,
   WorkerAction,
   WorkerArguments,
   WorkerRequest,

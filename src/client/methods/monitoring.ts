@@ -1,5 +1,5 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
-import { AbortScope, certificateFault, ZkraftError } from '../../common/core/index.ts';
+import { AbortScope, certificateFault, isUuid, ZkraftError } from '../../common/core/index.ts';
 import type { Health, Problem } from '../api-types.ts';
 import {
   callOptions,
@@ -11,8 +11,6 @@ import {
   type Transport,
 } from '../transport/transport.ts';
 import type { CallOptions, GatewayHealth, MonitoringClient } from '../types.ts';
-
-const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
 /** Time for which `health` waits for the other gateways after one has said that the network can prove. */
 const STRAGGLER_MS = 2_000;
@@ -85,7 +83,7 @@ export function createMonitoringClient(transport: Transport): MonitoringClient {
     submissions: (options) => transport.query('api/v1/submissions', options, { submissions: 'array' }),
     submissionCounts: (options) => transport.query('api/v1/submissions/counts', options, { counts: 'object' }),
     async resolveTaskId(prefix, options) {
-      if (UUID.test(prefix)) return prefix;
+      if (isUuid(prefix)) return prefix;
       const path = `api/v1/task-ids/${pathSegment(prefix, 'prefix')}`;
       return (await transport.get<{ task_id: string }>(path, options, { task_id: 'string' })).task_id;
     },

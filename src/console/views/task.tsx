@@ -9,6 +9,7 @@ import type {
   TaskSummary,
   TransitionLink,
 } from '../../client/index.ts';
+import { TASK_STATUSES } from '../../common/core/index.ts';
 import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useAccess, useCircuits, useReading } from '../api.ts';
 import {
   Bar,
@@ -45,8 +46,6 @@ import { BulkDialog } from './bulk.tsx';
 import { BatchProofs, Proof, SignalValues, Statement } from './proof.tsx';
 import { isFinished, isResubmittable, TASK_COLUMNS, useTreeLinks } from './tasks.tsx';
 import { Timings } from './timings.tsx';
-
-const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
 export function TaskView({ taskId }: { taskId: string }) {
   const reading = useReading(
@@ -306,7 +305,7 @@ function BatchProgress({ task }: { task: Batch }) {
 
 function BatchItems(task: Batch) {
   const [query, change] = useViewQuery();
-  const status = STATUSES.find((name) => name === query.get('status'));
+  const status = TASK_STATUSES.find((name) => name === query.get('status'));
   const [isResubmitting, setResubmitting] = useState(false);
   const title = 'Resubmit unsuccessful items';
   const actions = useAccess().can('submit') && isResubmittable(task.status, task.counts) && (
@@ -323,7 +322,7 @@ function BatchItems(task: Batch) {
         />
       )}
       <StatusTabs
-        statuses={STATUSES}
+        statuses={TASK_STATUSES}
         counts={task.counts}
         value={status ?? ''}
         onChange={(status) => change({ status })}

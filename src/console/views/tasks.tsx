@@ -2,6 +2,7 @@
 import { type ReactNode, useState } from 'react';
 import { Link } from 'wouter';
 import type { Submission, TaskSummary, UsedTree } from '../../client/index.ts';
+import { isTerminal, SUBMISSION_STATUSES } from '../../common/core/index.ts';
 import { POLL_MS, useAccess, useReading, useTreeNames } from '../api.ts';
 import {
   Bar,
@@ -23,10 +24,7 @@ import { treePath, useViewQuery } from '../location.ts';
 import { BulkDialog, type BulkRequest } from './bulk.tsx';
 import { filterOf, isFiltered, Search, type TaskFilter, TaskFilters } from './task-filters.tsx';
 
-const STATUSES = ['unfinished', 'completed', 'failed', 'cancelled'] as const;
-
-export const isFinished = ({ status }: { status: string }): boolean =>
-  ['completed', 'failed', 'cancelled'].includes(status);
+export const isFinished = ({ status }: { status: string }): boolean => isTerminal(status);
 
 /** Returns whether a task, or an item of a batch, has ended without a proof. */
 export const isResubmittable = (status: string, items?: { failed: number; cancelled: number }): boolean =>
@@ -133,7 +131,7 @@ export function TasksView() {
       <TaskFilters />
       <Card>
         <StatusTabs
-          statuses={STATUSES}
+          statuses={SUBMISSION_STATUSES}
           counts={counts?.counts}
           countMax={counts?.count_max}
           value={status ?? ''}

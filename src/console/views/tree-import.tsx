@@ -5,6 +5,7 @@
 import { useState } from 'react';
 import { Link } from 'wouter';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
+import { UUID_PATTERN } from '../../common/core/index.ts';
 import { type ActionContext, type ActionProgress, useReading } from '../api.ts';
 import { Button, Focused, Loaded, Notice } from '../components.tsx';
 import { consoleError } from '../errors.ts';
@@ -30,7 +31,7 @@ const suggestName = (fileName: string): string =>
     .replaceAll(/^[_.-]+|-$/g, '')
     .slice(0, 64)
     // A name must not look like the ID of a tree.
-    .replace(/^([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i, '$1');
+    .replace(UUID_PATTERN, (id) => id.slice(0, 8));
 
 /** Imports the chosen file. `onTree` receives the tree as soon as it exists. */
 async function importFile(

@@ -1,6 +1,7 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
 import {
   type ErrorCode,
+  isLowerCaseUuid,
   knownNotes,
   SLOTS_MAX,
   toHex,
@@ -24,7 +25,6 @@ import type { CommandBody, LeaseRef, Worker } from '../state/index.ts';
 
 /** The IDs `.` and `..` are excluded, because an administrator could not name them in a URL. */
 const WORKER_ID = /^(?!\.\.?$)[A-Za-z0-9._-]{1,128}$/;
-const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
 const TEXT_CHARS_MAX = 128;
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 const BACKENDS_MAX = 8;
@@ -60,7 +60,7 @@ function checkText(text: string, field: string): string {
 
 export function checkLease(lease: Lease | undefined, field = 'lease'): LeaseRef {
   if (lease === undefined) return rejectField(field, 'is missing');
-  if (!UUID.test(lease.taskId)) rejectField(`${field}.task_id`, 'must be a lower-case UUID');
+  if (!isLowerCaseUuid(lease.taskId)) rejectField(`${field}.task_id`, 'must be a lower-case UUID');
   return {
     taskId: lease.taskId,
     workerId: checkWorkerId(lease.workerId),

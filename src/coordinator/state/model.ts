@@ -6,7 +6,7 @@
  * is in PostgreSQL. Binary fields are base64 strings, so commands and snapshots are plain JSON. Times are milliseconds
  * since the Unix epoch on the leader's clock, which can step backwards.
  */
-import type { WorkerPool } from '../../common/index.ts';
+import type { TaskStatus, WorkerPool } from '../../common/index.ts';
 import type { FailureHistory, Fault, StagesMs, TaskPayload } from '../../tasks/index.ts';
 
 /** State version of a new cluster, and the lowest that this release reads. See versions.ts. */
@@ -67,7 +67,7 @@ export interface RetryRule {
   readonly backoffCapMs: number;
 }
 
-export type TaskPhase = 'pending' | 'assigned' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
+export type TaskPhase = TaskStatus;
 
 export interface TaskError {
   readonly code: string;

@@ -5,16 +5,15 @@ import { submissionsQuery, submissionsResponse } from '../../api/monitoring.ts';
 import * as schemas from '../../api/tasks.ts';
 import type { Static } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { ZkraftError } from '../../common/index.ts';
-import {
-  isUuid,
-  type ListQuery,
-  type MonitoringStore,
-  type SubmissionRow,
-  type TaskRow,
-  type TaskStore,
-  type TaskSummary,
-  type TreeStore,
+import { isLowerCaseUuid, isUuid, ZkraftError } from '../../common/index.ts';
+import type {
+  ListQuery,
+  MonitoringStore,
+  SubmissionRow,
+  TaskRow,
+  TaskStore,
+  TaskSummary,
+  TreeStore,
 } from '../../store/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { readTimeRange } from '../time-range.ts';
@@ -28,7 +27,6 @@ interface ListDependencies {
   readonly circuits: Circuits;
 }
 
-const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
 const NEXT_PAGE = 'If next_cursor is present, pass it as cursor with the same filters to get the next page.';
 
 /**
@@ -121,14 +119,14 @@ export function writeCursor({ createdAt, id }: { createdAt: Date; id: string }):
 }
 
 export function readCursor(cursor: string): { createdAt: Date; id: string } {
-  const match = CURSOR.exec(Buffer.from(cursor, 'base64url').toString('latin1'));
-  if (!match?.[1] || !match[2]) {
+  const [, ms, id = ''] = /^(\d{1,15}) (.+)$/.exec(Buffer.from(cursor, 'base64url').toString('latin1')) ?? [];
+  if (!isLowerCaseUuid(id)) {
     throw new ZkraftError('invalid_request', 'cursor is invalid', {
       field: 'cursor',
       remedy: 'use a next_cursor value from this route, or omit the cursor',
     });
   }
-  return { createdAt: new Date(Number(match[1])), id: match[2] };
+  return { createdAt: new Date(Number(ms)), id };
 }
 
 function summarize(row: TaskSummary, reader: Reader): schemas.TaskSummaryJson {

@@ -8,6 +8,7 @@ import { errorResponse, type HttpServer } from '../../common/http/index.ts';
 import {
   ELEMENT_BYTES,
   type ErrorCode,
+  isTerminal,
   parseDurationMs,
   traceIdOf,
   traceparentOf,
@@ -16,14 +17,7 @@ import {
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkPathFormat } from '../../prover/internal.ts';
-import {
-  type BatchRow,
-  type ItemResult,
-  isTerminal,
-  type Metadata,
-  type SubmittedTask,
-  type TaskRow,
-} from '../../store/index.ts';
+import type { BatchRow, ItemResult, Metadata, SubmittedTask, TaskRow } from '../../store/index.ts';
 import type { HealthChecks } from '../service-routes.ts';
 import { checkItemSchemas } from './item-checks.ts';
 import { longPoll } from './long-polls.ts';

@@ -2,8 +2,8 @@
 
 import type { FastifyRequest } from 'fastify';
 import type { TaskResponse } from '../../api/tasks.ts';
-import { parseDurationMs, ZkraftError } from '../../common/index.ts';
-import { type BatchRow, isTerminal, type TaskRow } from '../../store/index.ts';
+import { isTerminal, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import type { BatchRow, TaskRow } from '../../store/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { describeBatch, describeTask } from './response.ts';

@@ -6,7 +6,7 @@
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
 
-import { type ServiceExit, VERSION } from '../../common/index.ts';
+import { type ServiceExit, type SubmissionStatus, type TerminalStatus, VERSION } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
 import type { VersionWorkers } from '../circuits/preloads.ts';
 import { oldestExpired } from '../clock.ts';
@@ -242,13 +242,12 @@ export interface StatisticsRow extends Readonly<ReturnType<typeof percentilesOf>
 }
 
 /** The statuses of tasks and batches that each status of the list of submissions includes. */
-const SUBMISSION_STATUSES = {
+const STORED_STATUSES: Record<SubmissionStatus, string> = {
   unfinished: 'pending,assigned,in_progress,open',
   completed: 'completed',
   failed: 'failed',
   cancelled: 'cancelled',
 };
-type SubmissionStatus = keyof typeof SUBMISSION_STATUSES;
 
 export interface SubmissionQuery extends Omit<ListQuery, 'isOldestFirst'> {
   readonly status?: SubmissionStatus | undefined;
@@ -256,7 +255,7 @@ export interface SubmissionQuery extends Omit<ListQuery, 'isOldestFirst'> {
 
 /** A single task, or a batch. A batch has `progress`, and the payload and tree of its first item. */
 export interface SubmissionRow extends TaskSummary {
-  readonly progress?: Readonly<Record<'size' | 'completed' | 'failed' | 'cancelled', number>>;
+  readonly progress?: Readonly<Record<'size' | TerminalStatus, number>>;
 }
 
 /** The owner under which the statistics tables hold the totals of the network. No real owner has an empty name. */
@@ -391,23 +390,23 @@ function newestSubmissions({ owner, circuitId, hasCircuitId, bounds }: Submissio
 
 const isBatch = (table: string): Sql => (table === 'batches' ? sql`true` : sql`false`);
 
-/** Counts the submissions for each key of `SUBMISSION_STATUSES`. Each count stops at the filter's limit. */
+/** Counts the submissions for each key of `STORED_STATUSES`. Each count stops at the filter's limit. */
 const submissionCounts = (filter: SubmissionFilter) => sql<{ key: SubmissionStatus; count: number }>`
 SELECT key, (SELECT count(*)::int FROM (
   ${newestSubmissions(filter, sql`string_to_array(value, ',')`)} LIMIT ${filter.bounds.limit}) AS counted)
-FROM json_each_text(${SUBMISSION_STATUSES})`;
+FROM json_each_text(${STORED_STATUSES})`;
 
 /** A batch's row as JSON. */
 interface BatchJson extends NonNullable<SubmissionRow['progress']> {
   id: string;
-  status: 'open' | 'completed' | 'failed' | 'cancelled';
+  status: 'open' | TerminalStatus;
   created_at: string;
   ended_at: string | null;
 }
 type SubmissionColumns = SummaryColumns & SuccessorsColumn & InputColumns & { batch: BatchJson | null };
 
 const statusesOf = ({ status }: SubmissionQuery): Sql =>
-  param(`{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`);
+  param(`{${status ? STORED_STATUSES[status] : Object.values(STORED_STATUSES)}}`);
 
 /** Reads the submissions of a page, among `ids` if they are given. */
 function submissions(owner: string, query: SubmissionQuery, ids: readonly string[] | undefined) {

@@ -4,7 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
+import { fromHex, isUuid, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type { AuditContext } from '../audit.ts';
 import { ago } from '../clock.ts';
@@ -12,7 +12,6 @@ import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { type PlannedFile, requireRoom } from '../storage.ts';
-import { isUuid } from '../tasks/rows.ts';
 import { needsRepair } from './blobs/damage.ts';
 import { requestPreload } from './preloads.ts';
 import {

@@ -5,7 +5,7 @@
  * numbers again, but not the same times, so a read detects an ID from another history.
  */
 
-import { ZkraftError } from '../../common/index.ts';
+import { TERMINAL_STATUSES, type TerminalStatus, ZkraftError } from '../../common/index.ts';
 import { cutoffTime } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
@@ -14,11 +14,12 @@ import { Sweep, type SweepStep } from '../sweep.ts';
 import type { Metadata } from '../tasks/submission-types.ts';
 
 const SUBJECTS = ['task', 'batch', 'item'] as const;
-const OUTCOMES = ['completed', 'failed', 'cancelled'] as const;
 
 /** The subject is a single task, a whole batch or one item of a batch. */
-export type EventType = `${(typeof SUBJECTS)[number]}.${(typeof OUTCOMES)[number]}`;
-export const EVENT_TYPES = SUBJECTS.flatMap((subject) => OUTCOMES.map((outcome): EventType => `${subject}.${outcome}`));
+export type EventType = `${(typeof SUBJECTS)[number]}.${TerminalStatus}`;
+export const EVENT_TYPES = SUBJECTS.flatMap((subject) =>
+  TERMINAL_STATUSES.map((outcome): EventType => `${subject}.${outcome}`),
+);
 
 /** The position before an owner's first event. Every other position is the ID of the preceding event. */
 export const STREAM_START = '0';
@@ -52,7 +53,7 @@ const ID = sql`seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint 
 interface EventColumns {
   id: string;
   subject: (typeof SUBJECTS)[number];
-  status: (typeof OUTCOMES)[number];
+  status: TerminalStatus;
   created_at: Date;
   task_id: string;
   circuit_id: string;

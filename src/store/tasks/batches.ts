@@ -10,7 +10,15 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fromHex, ZkraftError } from '../../common/index.ts';
+import {
+  fromHex,
+  isTerminal,
+  isUuid,
+  TASK_STATUSES,
+  type TaskStatus,
+  type TerminalStatus,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { TaskPayload } from '../../tasks/index.ts';
 import { bytesArray, plainArray, textArray, unnest } from '../arrays.ts';
 import { auditChanged } from '../audit.ts';
@@ -31,17 +39,7 @@ import {
   SMALL_INPUT_COLUMN,
   withInputs,
 } from './inputs.ts';
-import {
-  IS_CURRENT_ITEM,
-  isTerminal,
-  isUuid,
-  lastFaultOf,
-  TASK_STATUSES,
-  type TaskColumns,
-  type TaskRow,
-  type TaskStatus,
-  traceOf,
-} from './rows.ts';
+import { IS_CURRENT_ITEM, lastFaultOf, type TaskColumns, type TaskRow, traceOf } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
@@ -53,7 +51,7 @@ export const CHAIN_LINKS_MAX = 5_000;
 /** Maximum size of the public signals that are read for one page of results. One task has up to 128 KiB. */
 const PAGE_SIGNAL_BYTES_MAX = 512 * 1024;
 
-export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
+export type BatchStatus = 'pending' | 'in_progress' | TerminalStatus;
 
 /**
  * A batch: one request for several proofs. Each item is an independent task.
@@ -205,7 +203,7 @@ interface BatchColumns
     Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures'>,
     Record<`count_${TaskStatus}`, number>,
     WaitColumns {
-  status: 'open' | 'completed' | 'failed' | 'cancelled';
+  status: 'open' | TerminalStatus;
   size: number;
   from_version: string | null;
   ended_at: Date | null;

@@ -4,21 +4,18 @@
  * A cancellation request marks the task's row and notifies the leader. The task is cancelled only if the leader commits
  * the cancellation to the Raft log before the task finishes.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { isTerminal, isUuid, type TaskStatus, ZkraftError } from '../../common/index.ts';
 import { auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { param, raw, type Sql, sql } from '../sql.ts';
 import { tasksOfPage } from './lists.ts';
 import {
-  isTerminal,
-  isUuid,
   SUCCESSORS_COLUMN,
   type SuccessorsColumn,
   TASK_COLUMNS,
   type TaskColumns,
   type TaskEvent,
   type TaskRow,
-  type TaskStatus,
   taskRowOf,
   withSuccessors,
 } from './rows.ts';

@@ -2,7 +2,7 @@
  * Converts `tasks` rows to the store's types. Digests become hex strings, other binary columns become plain
  * `Uint8Array`s, and bigint columns become numbers.
  */
-import { toHex, traceIdOf } from '../../common/index.ts';
+import { isTerminal, type TaskStatus, toHex, traceIdOf } from '../../common/index.ts';
 import type { TransitionLink } from '../../prover/internal.ts';
 import {
   type FailureHistory,
@@ -14,11 +14,6 @@ import {
 } from '../../tasks/index.ts';
 import { sql } from '../sql.ts';
 import type { Metadata, TreeReference } from './submission-types.ts';
-
-export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
-export type TaskStatus = (typeof TASK_STATUSES)[number];
-export const TERMINAL: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
-export const isTerminal = (status: TaskStatus): boolean => TERMINAL.includes(status);
 
 export interface BatchPosition {
   readonly batchId: string;
@@ -179,9 +174,6 @@ export type SuccessorsColumn = { resubmitted_as: string[] | null };
 export const IS_REPLACED = sql`(SELECT count(*) > 0 FROM tasks successor WHERE successor.resubmitted_from = tasks.id)`;
 /** A condition on `tasks` that excludes an item of a batch once a successor has taken its position. */
 export const IS_CURRENT_ITEM = sql`(tasks.status NOT IN ('failed', 'cancelled') OR NOT ${IS_REPLACED})`;
-
-const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
-export const isUuid = (text: string): boolean => UUID.test(text);
 
 const plainBytes = (value: Buffer | null): Uint8Array | undefined => (value ? new Uint8Array(value) : undefined);
 

@@ -7,7 +7,7 @@
  * is not older than the change. Once a new leader has written, a deposed leader finds a different cursor, cluster ID or
  * generation, and changes nothing.
  */
-import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
+import { fromHex, type Logger, type TaskStatus, toHex, ZkraftError } from '../../common/index.ts';
 import { type FailureHistory, failureRuleOf, type StagesMs } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
@@ -22,15 +22,7 @@ import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
 import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { TaskInputs } from './inputs.ts';
-import {
-  READY_COLUMNS,
-  type ReadyColumns,
-  type ReadyTask,
-  readyTaskOf,
-  type TaskEvent,
-  type TaskStatus,
-  traceOf,
-} from './rows.ts';
+import { READY_COLUMNS, type ReadyColumns, type ReadyTask, readyTaskOf, type TaskEvent, traceOf } from './rows.ts';
 import { TRACED_JSON, type TracedJson, type TracedTask, tracedTaskOf } from './traced.ts';
 import { HAS_LEADER, HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 

@@ -5,7 +5,7 @@
  * an item takes the item's position and reopens its batch. See "Successors" in docs/design/store.md.
  */
 import { randomUUID } from 'node:crypto';
-import { toHex, ZkraftError } from '../../common/index.ts';
+import { isUuid, toHex, ZkraftError } from '../../common/index.ts';
 import { unnest } from '../arrays.ts';
 import { readinessError } from '../circuits/versions.ts';
 import type { Database } from '../database.ts';
@@ -15,7 +15,7 @@ import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
 import { LAST_ID } from './lists.ts';
-import { IS_REPLACED, isUuid, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
+import { IS_REPLACED, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
 
 export interface ResubmitOptions {
   /** ID of the caller's API key, for the audit log. */

@@ -8,7 +8,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { ZkraftError } from '../../common/index.ts';
+import { isTerminal, isUuid, type TaskStatus, TERMINAL_STATUSES, ZkraftError } from '../../common/index.ts';
 import { pruneHistory, pruneStep } from '../admin/prune.ts';
 import { plainArray } from '../arrays.ts';
 import { cutoffTime } from '../clock.ts';
@@ -32,8 +32,6 @@ import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher
 import { type PageQuery, pageBounds, tasksOfPage } from './lists.ts';
 import {
   IS_CURRENT_ITEM,
-  isTerminal,
-  isUuid,
   SUCCESSORS_COLUMN,
   SUMMARY_COLUMNS,
   type SuccessorsColumn,
@@ -41,8 +39,6 @@ import {
   TASK_COLUMNS,
   type TaskColumns,
   type TaskRow,
-  type TaskStatus,
-  TERMINAL,
   taskRowOf,
   withSuccessors,
 } from './rows.ts';
@@ -322,7 +318,7 @@ export class TaskStore {
 export async function idsToWake(database: Database, ids: readonly string[]): Promise<readonly string[]> {
   const isWanted = sql`id = ANY(${param(ids)}::uuid[])`;
   const poll = sql<{ id: string }>`
-    SELECT id FROM tasks WHERE ${isWanted} AND status = ANY(${TERMINAL}) UNION ALL SELECT id FROM batches WHERE ${isWanted}`;
+    SELECT id FROM tasks WHERE ${isWanted} AND status = ANY(${TERMINAL_STATUSES}) UNION ALL SELECT id FROM batches WHERE ${isWanted}`;
   const rows = await database.query('polling for finished tasks', poll);
   return rows.map((row) => row.id);
 }

@@ -1,7 +1,8 @@
 /** The finished tasks whose callers sample their traces, which the projection returns for the export of spans. */
+
+import type { TaskStatus } from '../../common/index.ts';
 import { type StagesMs, type Timings, timingsOf } from '../../tasks/index.ts';
 import { sql } from '../sql.ts';
-import type { TaskStatus } from './rows.ts';
 
 /** What the span of a task may show. It has no payload, input, metadata or error message. */
 export interface TracedTask {

@@ -6,6 +6,7 @@ import {
   checkTreeKind,
   fromBytesBE,
   invariant,
+  isUuid,
   packElements,
   toBytesBE,
   UPDATES_MAX,
@@ -42,7 +43,6 @@ import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { Sweep } from '../sweep.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
-import { isUuid } from '../tasks/rows.ts';
 import { checkChange, checkComplete, checkResult, checkVersion } from './change-rules.ts';
 import { purgeDeleted } from './cleanup.ts';
 import { checkNoNewDuplicate, checkRestoresNoMember, OpenVersion } from './comparisons.ts';

@@ -5,12 +5,11 @@
  * lease, because a report must name a lease. The worker reports any other defect as a failure of the affected tasks.
  * Error messages never contain private input.
  */
-import { toHex, ZkraftError } from '../../common/index.ts';
+import { isLowerCaseUuid, toHex, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
 import type { WitnessLimits } from '../../prover/types.ts';
 import { isTaskPayload, kindOf, TASK_KINDS, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
 
-const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 const ID_CHARS_MAX = 200;
 
 export interface CircuitName {
@@ -29,7 +28,7 @@ export function readLease(
   { taskId, attempt }: AssignmentItem,
   ownId: string,
 ): Lease | string {
-  if (!UUID.test(taskId)) return 'task_id is not a UUID';
+  if (!isLowerCaseUuid(taskId)) return 'task_id is not a UUID';
   if (workerId !== ownId) return 'worker_id belongs to another worker';
   if (attempt < 1) return 'attempt must be at least 1';
   return { taskId, workerId, attempt, epoch };

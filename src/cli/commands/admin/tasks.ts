@@ -1,6 +1,6 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv } from 'yargs';
-import { plural, ZkraftError } from '../../../common/index.ts';
+import { plural, TASK_STATUSES, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, RequeueSelection, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
 import { defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, numberOption, parseTimeFlag, stringOption, usageError } from '../../framework/options.ts';
@@ -11,8 +11,6 @@ import { timingsText } from '../../shared/network/task-view.ts';
 import { databaseFlags, withStore } from './database.ts';
 import { requeueAll, totalsJson, totalsLines } from './requeue.ts';
 
-const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
-
 const withIdArgument = <T>(yargs: Argv<T>) =>
   databaseFlags(yargs).positional('id', argument('Task or batch ID, or at least its first 8 characters'));
 
@@ -21,7 +19,7 @@ const ls = defineCommand(
   'List the tasks of all owners, newest first',
   (yargs) =>
     databaseFlags(yargs)
-      .option('status', { choices: STATUSES, describe: 'Filter by status' })
+      .option('status', { choices: TASK_STATUSES, describe: 'Filter by status' })
       .option('owner', stringOption('Filter by owner (the name of the API key)'))
       .option('request', stringOption('Filter by the X-Request-ID of the HTTP request that submitted the task'))
       .option('limit', { type: 'number', default: 20, describe: 'Maximum number of tasks to list, up to 1000' })

@@ -1,6 +1,7 @@
 /** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
 import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch } from '../../../client/index.ts';
+import { SUBMISSION_STATUSES } from '../../../common/index.ts';
 import { parentCommand } from '../../framework/command.ts';
 import { argument, PAGE_OPTIONS, stringOption } from '../../framework/options.ts';
 import { facts, table } from '../../framework/terminal.ts';
@@ -25,10 +26,7 @@ const ls = gatewayCommand(
   'List your tasks and batches, newest first',
   (yargs) =>
     gatewayFlags(yargs)
-      .option('status', {
-        choices: ['unfinished', 'completed', 'failed', 'cancelled'] as const,
-        describe: 'Filter by status',
-      })
+      .option('status', { choices: SUBMISSION_STATUSES, describe: 'Filter by status' })
       .options(FILTER_OPTIONS)
       .option('count', {
         type: 'boolean',
