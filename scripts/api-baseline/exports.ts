@@ -21,15 +21,15 @@ const SEALED =
 
 /** The types whose JSON one release writes and another reads, by their modules in `src`. */
 const STORED = {
+  'api/webhooks': ['DeliveryAttempt'],
   'cli/shared/network/saved-login': ['Login'],
   'common/join-token': ['JoinToken'],
   'common/service-exit': ['ServiceExit'],
   'prover/artifacts/types': ['CircuitCost', 'CircuitManifest'],
   'prover/circuits/transition/link': ['TransitionLink'],
-  'store/admin/monitoring': ['PublishedStatus', 'ServiceReport'],
+  'store/admin/status': ['PublishedStatus', 'ServiceReport'],
   'store/admin/worker-requests': ['WorkerActions', 'WorkerResponse'],
   'store/circuits/registrations': ['RegistrationRequest'],
-  'store/notifications/queue': ['DeliveryAttempt'],
   'store/notifications/webhooks': ['WebhookEndpoint'],
   'store/tasks/submission-types': ['TreeReference'],
   'tasks/index': ['FailureHistory', 'TaskPayload'],

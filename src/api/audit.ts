@@ -1,6 +1,6 @@
 /** Request and response schemas of GET /api/v1/audit. */
 
-import { AUDIT_CURSOR, AUDIT_OUTCOMES } from '../store/index.ts';
+import { AUDIT_CURSOR } from '../common/index.ts';
 import {
   closed,
   nextCursor,
@@ -12,7 +12,7 @@ import {
   time,
   timeFilter,
 } from './common.ts';
-import { Type } from './typebox.ts';
+import { type Static, Type } from './typebox.ts';
 
 export const listQuery = Type.Object(
   {
@@ -39,7 +39,7 @@ const entry = Type.Object(
     key_id: nullable(Type.String(), "ID of the actor's API key, if known"),
     action: text('SUBJECT.VERB, such as key.create'),
     target: text('ID or name of what was acted on'),
-    outcome: Type.Enum([...AUDIT_OUTCOMES], {
+    outcome: Type.Enum(['succeeded', 'failed', 'cancelled', 'unknown'], {
       description: 'unknown if the action is still running, or if its end was not recorded',
     }),
     code: nullable(Type.String(), 'the error code, if the action failed or was cancelled'),
@@ -52,6 +52,7 @@ const entry = Type.Object(
   },
   { title: 'AuditEntry' },
 );
+export type AuditEntry = Static<typeof entry>;
 
 export const listResponse = successResponse(
   'A page of entries, newest first.',

@@ -2,7 +2,6 @@
 
 import { DECLARATIONS_MAX } from '../common/index.ts';
 import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/internal.ts';
-import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/index.ts';
 import {
   closed,
   DIGEST,
@@ -22,6 +21,11 @@ import {
   variants,
 } from './common.ts';
 import { type Static, Type } from './typebox.ts';
+
+const CIRCUIT_STATUSES = ['ready', 'suspended', 'retired'] as const;
+export type CircuitStatus = (typeof CIRCUIT_STATUSES)[number];
+const REGISTRATION_STATUSES = ['pending', 'validating', 'ready', 'failed', 'cancelled'] as const;
+export type RegistrationStatus = (typeof REGISTRATION_STATUSES)[number];
 
 const digest = (description: string) => Type.String({ pattern: DIGEST, description });
 const version = (more = '') =>

@@ -7,6 +7,8 @@
  *
  * `npm run gen` turns every schema that has a `title` into a type of the SDK, and descriptions into its doc
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
+ *
+ * The store imports only types from this directory, so that a coordinator does not load TypeBox.
  */
 
 import { ERROR_TABLE, type ErrorCode, explainCode, UUID_PATTERN } from '../common/index.ts';

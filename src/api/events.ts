@@ -1,9 +1,18 @@
 /** Request and response schemas of GET /api/v1/events. */
 
-import { EVENT_TYPES, POSITION_PATTERN } from '../store/index.ts';
+import { TERMINAL_STATUSES, type TerminalStatus } from '../common/index.ts';
 import { closed, submittedMetadata, time } from './common.ts';
 import { Type } from './typebox.ts';
 
+const SUBJECTS = ['task', 'batch', 'item'] as const;
+/** A single task, a whole batch or one item of a batch. */
+export type EventSubject = (typeof SUBJECTS)[number];
+export type EventType = `${EventSubject}.${TerminalStatus}`;
+export const EVENT_TYPES = SUBJECTS.flatMap((subject) =>
+  TERMINAL_STATUSES.map((end): EventType => `${subject}.${end}`),
+);
+
+const POSITION_PATTERN = '^(0|[1-9][0-9]{0,14}-[0-9]{1,18})$';
 const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;
 const position = (description: string) => Type.Optional(Type.String({ pattern: POSITION_PATTERN, description }));
 

@@ -1,6 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/keys. */
 
-import { SCOPES } from '../store/index.ts';
+import { SCOPES } from '../common/index.ts';
 import {
   closed,
   duration,

@@ -4,7 +4,7 @@ import { SUBMISSION_STATUSES } from '../common/index.ts';
 import { closed, count, flag, nullable, pageLimit, successResponse, text, time } from './common.ts';
 import { scope } from './keys.ts';
 import { listFilters, listQuery, taskSummary, tasksResponse } from './tasks.ts';
-import { Type } from './typebox.ts';
+import { type Static, Type } from './typebox.ts';
 import { worker } from './workers.ts';
 
 export const statisticsQuery = Type.Object(
@@ -162,6 +162,21 @@ export const historyResponse = successResponse(
   { title: 'TaskHistory' },
 );
 
+const member = Type.Object(
+  {
+    name: Type.String(),
+    role: Type.Enum(['voter', 'learner']),
+    is_leader: Type.Boolean(),
+    is_active: flag('whether the leader has heard from the member within the heartbeat timeout'),
+    lag_entries: Type.Integer({ description: "number of the leader's log entries that the member lacks" }),
+    raft_address: Type.String(),
+    software_version: nullable(Type.String(), 'release that the member reported last, if any'),
+    is_disk_full: flag("whether the disk of the member's Raft directory is too full to store entries"),
+  },
+  { title: 'ClusterMember' },
+);
+export type ClusterMember = Static<typeof member>;
+
 export const clusterResponse = successResponse(
   'The status that the leader published last.',
   {
@@ -172,21 +187,7 @@ export const clusterResponse = successResponse(
     failures_tolerated: count(
       'number of coordinators that can still be lost without losing the majority; 0 if the status is stale',
     ),
-    members: Type.Array(
-      Type.Object(
-        {
-          name: Type.String(),
-          role: Type.Enum(['voter', 'learner']),
-          is_leader: Type.Boolean(),
-          is_active: flag('whether the leader has heard from the member within the heartbeat timeout'),
-          lag_entries: Type.Integer({ description: "number of the leader's log entries that the member lacks" }),
-          raft_address: Type.String(),
-          software_version: nullable(Type.String(), 'release that the member reported last, if any'),
-          is_disk_full: flag("whether the disk of the member's Raft directory is too full to store entries"),
-        },
-        { title: 'ClusterMember' },
-      ),
-    ),
+    members: Type.Array(member),
     workers: Type.Array(worker, {
       description: 'the first 1,000 workers that have not ended, in order of ID, and then the 20 that ended last',
     }),

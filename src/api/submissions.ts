@@ -1,8 +1,8 @@
 /** Request bodies of the three submission routes: POST /api/v1/tasks/merkle, /prove and /transition. */
 
+import { BATCH_SIZE_MAX } from '../common/index.ts';
 import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
-import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, ELEMENT, guard, metadata, VERSION_PREFIX } from './common.ts';
 import { key, leaf, row, selectedTag, params as treeParams } from './trees.ts';
 import { type Static, Type } from './typebox.ts';

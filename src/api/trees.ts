@@ -1,7 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 
 import { APPEND_LEAVES_MAX, POSEIDON_INPUTS_MAX, TREE_LEAVES_MAX, UPDATES_MAX } from '../common/index.ts';
-import { CURSOR_BYTES_MAX } from '../store/index.ts';
 import {
   closed,
   decimal,
@@ -17,6 +16,9 @@ import {
   variants,
 } from './common.ts';
 import { Type } from './typebox.ts';
+
+/** Maximum length of a cursor, in bytes of UTF-8. */
+export const CURSOR_BYTES_MAX = 256;
 
 /**
  * Maximum number of leaves in a JSON append. A body with this many leaves is within the default body size limit and the

@@ -1,6 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/webhooks. */
 
-import { DELIVERY_STATUSES, EVENT_TYPES } from '../store/index.ts';
 import {
   closed,
   idempotencyHeaders,
@@ -11,9 +10,13 @@ import {
   time,
   UUID,
 } from './common.ts';
+import { EVENT_TYPES } from './events.ts';
 import { type Static, Type } from './typebox.ts';
 
 export const HEADERS_BYTES_MAX = 8_192;
+
+const DELIVERY_STATUSES = ['pending', 'succeeded', 'failed'] as const;
+export type DeliveryStatus = (typeof DELIVERY_STATUSES)[number];
 
 export const createBody = Type.Object(
   {
@@ -79,6 +82,17 @@ export const testMessage = Type.Object(
   { title: 'WebhookTest', description: 'the request body of a test delivery' },
 );
 
+const attempt = Type.Object(
+  {
+    at: time('start of the attempt'),
+    duration_ms: Type.Integer(),
+    http_status: Type.Optional(Type.Integer()),
+    error: Type.Optional(Type.String({ description: 'the reason for a failure' })),
+  },
+  { title: 'DeliveryAttempt' },
+);
+export type DeliveryAttempt = Static<typeof attempt>;
+
 const deliveryFields = {
   delivery_id: Type.String({ format: 'uuid', description: 'the value of the webhook-id header' }),
   webhook_id: Type.String({ format: 'uuid' }),
@@ -88,18 +102,9 @@ const deliveryFields = {
     { additionalProperties: true, 'x-sdk-type': 'TaskEvent | WebhookTest', description: 'the request body' },
   ),
   attempt_count: Type.Integer(),
-  attempts: Type.Array(
-    Type.Object(
-      {
-        at: time('start of the attempt'),
-        duration_ms: Type.Integer(),
-        http_status: Type.Optional(Type.Integer()),
-        error: Type.Optional(Type.String({ description: 'the reason for a failure' })),
-      },
-      { title: 'DeliveryAttempt' },
-    ),
-    { description: 'the latest 40 attempts, oldest first; an attempt without an error succeeded' },
-  ),
+  attempts: Type.Array(attempt, {
+    description: 'the latest 40 attempts, oldest first; an attempt without an error succeeded',
+  }),
   next_attempt_at: Type.Optional(time('earliest time of the next attempt')),
   created_at: time('creation time'),
 };

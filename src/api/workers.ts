@@ -16,7 +16,7 @@ import {
   time,
 } from './common.ts';
 import { OWNER } from './owners.ts';
-import { Type } from './typebox.ts';
+import { type Static, Type } from './typebox.ts';
 
 const WORKER_ID = '^[A-Za-z0-9._-]{1,128}$';
 
@@ -111,6 +111,8 @@ const workerFields = {
 };
 
 export const worker = Type.Object(workerFields, { title: 'ClusterWorker' });
+/** The leader stores this type in its status, so it may gain only optional fields. */
+export type WorkerStatus = Static<typeof worker>;
 
 export const listQuery = Type.Object(
   {
@@ -217,6 +219,7 @@ const invitation = Type.Object(
   },
   { title: 'Invitation' },
 );
+export type InvitationStatus = Static<typeof invitation>;
 
 export const inviteBody = Type.Object(
   {

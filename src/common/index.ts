@@ -1,6 +1,7 @@
 /** The services' helpers, with `core`, `node` and `inputs`. The libraries may not import this module. See README.md. */
 
 export * from './admission.ts';
+export * from './api-values.ts';
 export * from './connection-user.ts';
 export * from './core/index.ts';
 export * from './heap-growth.ts';

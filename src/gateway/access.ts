@@ -10,9 +10,17 @@ import { timingSafeEqual } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
-import { addressKey, addressMatcher, invariant, sha256, withTimeout, ZkraftError } from '../common/index.ts';
+import {
+  addressKey,
+  addressMatcher,
+  invariant,
+  type Scope,
+  sha256,
+  withTimeout,
+  ZkraftError,
+} from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
-import { ANONYMOUS_OWNER, type Scope } from '../store/index.ts';
+import { ANONYMOUS_OWNER } from '../store/index.ts';
 import { isDeletion } from './admission.ts';
 import { type Authenticator, bearerKey, type Identity } from './authentication.ts';
 import { checkOrigin, keylessScopes, refusal } from './keyless.ts';

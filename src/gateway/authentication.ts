@@ -10,8 +10,17 @@
  */
 import { timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
-import { type ApiKeyStore, DEFAULT_SCOPES, KEY_PATTERN, type Scope } from '../store/index.ts';
+import {
+  DEFAULT_SCOPES,
+  DIGEST_HEX,
+  fromHex,
+  type Logger,
+  type Scope,
+  sha256,
+  toHex,
+  ZkraftError,
+} from '../common/index.ts';
+import { type ApiKeyStore, KEY_PATTERN } from '../store/index.ts';
 
 export type AuthenticationOptions =
   | { readonly mode: 'none' }

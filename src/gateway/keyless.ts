@@ -4,9 +4,8 @@
  */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { checkHostName, type HttpServer } from '../common/http/index.ts';
-import { isOwnUser, ZkraftError } from '../common/index.ts';
+import { DEFAULT_SCOPES, isOwnUser, type Scope, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
-import { DEFAULT_SCOPES, type Scope } from '../store/index.ts';
 import { bearerKey } from './authentication.ts';
 
 type AccessSettings = Pick<Settings, 'auth.mode' | 'server.trust_proxy'>;

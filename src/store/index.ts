@@ -1,49 +1,26 @@
 /** PostgreSQL storage for tasks, trees, circuits, notifications, API keys and the audit log. See README.md. */
+export type { InvitationStatus, WorkerStatus } from '../api/workers.ts';
 export {
   ANONYMOUS_OWNER,
   type ApiKeyRow,
   type ApiKeyStore,
   apiKeyJson,
-  DEFAULT_SCOPES,
   KEY_PATTERN,
   newApiKey,
-  SCOPES,
-  type Scope,
 } from './admin/api-keys.ts';
-export { AUDIT_CURSOR, AUDIT_OUTCOMES, type AuditLog } from './admin/audit-log.ts';
-export type {
-  FailedAttempts,
-  HealthFacts,
-  LeaderStage,
-  LeaderStep,
-  MonitoringStore,
-  OwnedCircuit,
-  PublishedStatus,
-  ServiceFacts,
-  ServiceReport,
-  StatusStore,
-  SubmissionRow,
-  Symptoms,
-  ValidationCapacity,
-  WorkerStatus,
-} from './admin/monitoring.ts';
+export type { AuditLog } from './admin/audit-log.ts';
+export type { MonitoringStore, StatusStore, SubmissionRow } from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
+export type * from './admin/status.ts';
 export * from './admin/worker-requests.ts';
 export { advisoryLockKey } from './advisory-locks.ts';
 export { type AuditContext, writeAudit } from './audit.ts';
 export { S3_SOCKETS_MAX, S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';
 export type { PreloadRequest, VersionWorkers } from './circuits/preloads.ts';
+export type { NewRegistration, Registration, RegistrationLease, RegistrationStore } from './circuits/registrations.ts';
 export {
-  type NewRegistration,
-  REGISTRATION_STATUSES,
-  type Registration,
-  type RegistrationLease,
-  type RegistrationStore,
-} from './circuits/registrations.ts';
-export {
-  CIRCUIT_STATUSES,
   type CircuitName,
   type CircuitStore,
   type CircuitVersion,
@@ -63,21 +40,9 @@ export {
 } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { type AppliedMigration, createSchema, migrate, readSchemaVersion, whyUnusable } from './migrations/index.ts';
-export {
-  EVENT_TYPES,
-  type EventStore,
-  mayHaveMore,
-  type OwnerEvent,
-  POSITION_PATTERN,
-} from './notifications/events.ts';
+export { type EventStore, mayHaveMore, type OwnerEvent } from './notifications/events.ts';
 export type { DeliveryLease } from './notifications/queue.ts';
-export {
-  DELIVERY_STATUSES,
-  type DeliveryRow,
-  type WebhookRow,
-  type WebhookSettings,
-  type WebhookStore,
-} from './notifications/webhooks.ts';
+export type { DeliveryRow, WebhookRow, WebhookSettings, WebhookStore } from './notifications/webhooks.ts';
 export { SCHEMA } from './session.ts';
 export { onlyRow, type Run, raw, runOn, sql } from './sql.ts';
 export { AUDIT_BYTES, storageQuotaExceeded, submissionBytes } from './storage.ts';
@@ -90,13 +55,7 @@ export {
   type StoreHealth,
   type StoreOptions,
 } from './store.ts';
-export {
-  BATCH_SIZE_MAX,
-  type BatchRow,
-  type BatchStore,
-  CHAIN_LINKS_MAX,
-  type ItemResult,
-} from './tasks/batches.ts';
+export { type BatchRow, type BatchStore, CHAIN_LINKS_MAX, type ItemResult } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
 export type { ReadyTask, TaskEvent, TaskRow, TaskSummary } from './tasks/rows.ts';
 export {
@@ -128,7 +87,6 @@ export {
   type ChainPlanner,
   type ChangeOptions,
   type ChangeRequest,
-  CURSOR_BYTES_MAX,
   changeCount,
   isMemberRequest,
   type KeyRequest,

@@ -6,7 +6,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
-import { openStore, type Scope } from '../../src/store/index.ts';
+import type { Scope } from '../../src/common/index.ts';
+import { openStore } from '../../src/store/index.ts';
 import { until, untilLeader } from '../scenarios/probes.ts';
 import { createApiKey } from '../store/support.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';

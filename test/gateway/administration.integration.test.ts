@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { Client as Pg } from 'pg';
 import { type AuditPage, type AuditQuery, type Client, createClient } from '../../src/client/index.ts';
-import { parseJoinToken, sha256Hex } from '../../src/common/index.ts';
+import { DEFAULT_SCOPES, parseJoinToken, sha256Hex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchGateway } from '../../src/launch/gateway.ts';
@@ -17,7 +17,7 @@ import {
   openDirectoryArtifacts,
   publishCircuit,
 } from '../../src/prover/internal.ts';
-import { DEFAULT_SCOPES, type Store, type WorkerRequest, type WorkerResponse } from '../../src/store/index.ts';
+import type { Store, WorkerRequest, WorkerResponse } from '../../src/store/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { callCli, zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';

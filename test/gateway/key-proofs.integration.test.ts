@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { type Client, createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
-import { R, sha256Hex } from '../../src/common/index.ts';
+import { R, type Scope, sha256Hex } from '../../src/common/index.ts';
 import { requireBuiltInCircuit } from '../../src/prover/internal.ts';
-import type { CircuitVersion, Scope } from '../../src/store/index.ts';
+import type { CircuitVersion } from '../../src/store/index.ts';
 import { kindOf } from '../../src/tasks/index.ts';
 import { createApiKey } from '../store/support.ts';
 import { gatewayOn, memoryArtifacts, type TestGateway, testGateway } from './support.ts';

@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { sha256Hex } from '../../src/common/index.ts';
+import { type Scope, sha256Hex } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions, KeyLookup } from '../../src/gateway/index.ts';
-import { newApiKey, openStore, type Scope, type Store } from '../../src/store/index.ts';
+import { newApiKey, openStore, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { until } from '../support/polling.ts';
 import { auditRows, type DedicatedPostgres, execute, startDedicatedPostgres } from '../support/postgres.ts';

@@ -14,11 +14,12 @@ import {
   type Submission,
   type SubmissionsQuery,
 } from '../../src/client/index.ts';
+import { SCOPES, type Scope } from '../../src/common/index.ts';
 import { liveOf } from '../../src/gateway/diagnosis.ts';
 import { publishCircuit } from '../../src/prover/internal.ts';
 import { Database } from '../../src/store/database.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
-import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
+import { newApiKey, type PublishedStatus, type Store } from '../../src/store/index.ts';
 import { compile } from '../../src/store/sql.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { start, zkraft } from '../support/cli.ts';

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { type Client, createClient } from '../../src/client/index.ts';
-import { sha256Hex } from '../../src/common/index.ts';
+import { type Scope, sha256Hex } from '../../src/common/index.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
-import { readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
+import { readyFromStart, type Store } from '../../src/store/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';

@@ -19,7 +19,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, mock, test } from 'node:test';
 import { Client } from 'pg';
-import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
+import { type Scope, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { publishKeys } from '../../src/dev/data-directory.ts';
 import { Validators } from '../../src/gateway/circuits/validators.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
@@ -32,7 +32,7 @@ import {
   validateCircuit,
 } from '../../src/prover/internal.ts';
 import { Objects, type StoredObject } from '../../src/store/circuits/blobs/objects.ts';
-import type { Scope, Store } from '../../src/store/index.ts';
+import type { Store } from '../../src/store/index.ts';
 import { createApiKey, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';

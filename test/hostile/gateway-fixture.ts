@@ -5,7 +5,8 @@
  */
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { newApiKey, openStore, type Scope, type Store } from '../../src/store/index.ts';
+import type { Scope } from '../../src/common/index.ts';
+import { newApiKey, openStore, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { startTestPostgres } from '../support/postgres.ts';

@@ -1,7 +1,7 @@
 /** Receives an owner's events through two event streams and a webhook, and checks that none is lost or repeated. */
 import { EventSource } from 'eventsource';
+import { EVENT_TYPES } from '../../src/api/events.ts';
 import type { EventType } from '../../src/client/index.ts';
-import { EVENT_TYPES } from '../../src/store/index.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
 import type { Clients, Owner } from './chaos-clients.ts';
 import type { WorkloadAudit } from './chaos-workloads.ts';

@@ -2,7 +2,8 @@
 import { after, afterEach, before, beforeEach } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { newApiKey, openStore, type Scope, type Store, type StoreOptions } from '../../src/store/index.ts';
+import type { Scope } from '../../src/common/index.ts';
+import { newApiKey, openStore, type Store, type StoreOptions } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 

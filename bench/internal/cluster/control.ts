@@ -1,8 +1,9 @@
 /** Adds owners to a benchmark's cluster, and finds its leader. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../../src/client/index.ts';
+import { DEFAULT_SCOPES } from '../../../src/common/index.ts';
 import { raftStates } from '../../../src/dev/cluster/control.ts';
-import { DEFAULT_SCOPES, newApiKey, openStore } from '../../../src/store/index.ts';
+import { newApiKey, openStore } from '../../../src/store/index.ts';
 import type { BenchCluster } from '../../cluster/launch.ts';
 import { failure } from '../../harness/benchmark.ts';
 

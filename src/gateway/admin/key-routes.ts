@@ -2,8 +2,8 @@
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/keys.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { parseDurationMs, ZkraftError } from '../../common/index.ts';
-import { type ApiKeyStore, apiKeyJson, DEFAULT_SCOPES, newApiKey } from '../../store/index.ts';
+import { DEFAULT_SCOPES, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { type ApiKeyStore, apiKeyJson, newApiKey } from '../../store/index.ts';
 import { actorOf } from '../circuits/routes.ts';
 
 const tags = ['keys'];

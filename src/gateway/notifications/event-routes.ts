@@ -13,7 +13,7 @@ import * as schemas from '../../api/events.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import { EVENT_TYPES, type EventStore, mayHaveMore, type OwnerEvent } from '../../store/index.ts';
+import { type EventStore, mayHaveMore, type OwnerEvent } from '../../store/index.ts';
 import type { Authenticator } from '../authentication.ts';
 import { Wakeup } from '../wakeup.ts';
 
@@ -107,7 +107,9 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
         .headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no', connection: 'close' })
         .send(body as never);
       // The pipeline fails only if the client disconnects.
-      await pipeline(messages(request, start, query.types?.split(',') ?? EVENT_TYPES, wakeup), body).catch(() => {});
+      await pipeline(messages(request, start, query.types?.split(',') ?? schemas.EVENT_TYPES, wakeup), body).catch(
+        () => {},
+      );
       return reply;
     } finally {
       for (const cleanup of cleanups) cleanup();

@@ -9,16 +9,11 @@ import {
   successBody,
   successResponse,
 } from '../../api/common.ts';
+import { EVENT_TYPES } from '../../api/events.ts';
 import * as schemas from '../../api/webhooks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { addressMatcher, ZkraftError } from '../../common/index.ts';
-import {
-  type DeliveryRow,
-  EVENT_TYPES,
-  type WebhookRow,
-  type WebhookSettings,
-  type WebhookStore,
-} from '../../store/index.ts';
+import type { DeliveryRow, WebhookRow, WebhookSettings, WebhookStore } from '../../store/index.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };

@@ -7,8 +7,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
 import { validationError } from '../../common/http/index.ts';
-import { type ErrorCode, ITEM_ERROR_CHARS_MAX, ZkraftError } from '../../common/index.ts';
-import { BATCH_SIZE_MAX } from '../../store/index.ts';
+import { BATCH_SIZE_MAX, type ErrorCode, ITEM_ERROR_CHARS_MAX, ZkraftError } from '../../common/index.ts';
 import type { RequestAdmission } from '../admission.ts';
 
 declare module 'fastify' {

@@ -7,18 +7,25 @@
  */
 import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
 import type { UsedTree } from '../../api/tasks.ts';
-import { type ErrorCode, fromBytesBE, parseElement, parseTreeValue, sha256, ZkraftError } from '../../common/index.ts';
-import { type SparsePath, type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/internal.ts';
-import type { CircuitInput } from '../../prover/types.ts';
 import {
   BATCH_SIZE_MAX,
-  type KeyRequest,
-  type MemberRequest,
-  type PathRequest,
-  type StoredTree,
-  type TreeReference,
-  type TreeStore,
-  type VersionSelector,
+  type ErrorCode,
+  fromBytesBE,
+  parseElement,
+  parseTreeValue,
+  sha256,
+  ZkraftError,
+} from '../../common/index.ts';
+import { type SparsePath, type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/internal.ts';
+import type { CircuitInput } from '../../prover/types.ts';
+import type {
+  KeyRequest,
+  MemberRequest,
+  PathRequest,
+  StoredTree,
+  TreeReference,
+  TreeStore,
+  VersionSelector,
 } from '../../store/index.ts';
 import { isItemError } from './item-checks.ts';
 import { provingOrder } from './item-order.ts';

@@ -28,7 +28,6 @@ import { sparsePathToJson, type TreeHasher, treeShape } from '../../prover/inter
 import {
   type ChangeOptions,
   type ChangeRequest,
-  CURSOR_BYTES_MAX,
   changeCount,
   type ListedTree,
   type StoredTree,
@@ -833,8 +832,8 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
     agreed(field, (fields) => parseRoot(fields[field], field));
   const cursor = agreed('cursor', (fields) => fields.cursor);
   // UTF-8 cannot represent an unpaired surrogate.
-  if (cursor !== undefined && (Buffer.byteLength(cursor) > CURSOR_BYTES_MAX || /\p{Surrogate}/u.test(cursor))) {
-    const message = `cursor must be valid Unicode text of at most ${CURSOR_BYTES_MAX} bytes in UTF-8`;
+  if (cursor !== undefined && (Buffer.byteLength(cursor) > schemas.CURSOR_BYTES_MAX || /\p{Surrogate}/u.test(cursor))) {
+    const message = `cursor must be valid Unicode text of at most ${schemas.CURSOR_BYTES_MAX} bytes in UTF-8`;
     throw new ZkraftError('invalid_request', message, { field: 'cursor' });
   }
   const rowLength = agreed('row_length', (fields) => fields.row_length);

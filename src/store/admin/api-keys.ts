@@ -6,7 +6,7 @@
  */
 
 import { randomBytes, randomUUID } from 'node:crypto';
-import { sha256, ZkraftError } from '../../common/index.ts';
+import { SCOPES, type Scope, sha256, ZkraftError } from '../../common/index.ts';
 import { type AuditContext, auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { param, type Run, sql } from '../sql.ts';
@@ -16,16 +16,6 @@ import { param, type Run, sql } from '../sql.ts';
  * malformed ones cheap to reject.
  */
 export const KEY_PATTERN = /^zkr_[A-Za-z0-9_-]{43}$/;
-
-/** Scopes of anonymous clients, of static keys and of a key that is created without a list of scopes. */
-export const DEFAULT_SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks'] as const;
-
-/**
- * API key permissions. `admin` implies the default scopes, and shows no tasks, trees or circuits of other owners.
- * `access` creates keys and invites workers, and can thereby reach any owner's data, so no other scope implies it.
- */
-export const SCOPES = [...DEFAULT_SCOPES, 'admin', 'access'] as const;
-export type Scope = (typeof SCOPES)[number];
 
 /** Owner of everything that is submitted without an API key. */
 export const ANONYMOUS_OWNER = 'anonymous';

@@ -5,26 +5,10 @@
  * audience and one action form a stream, which one index keeps in the order of time. A page merges the newest rows of the
  * selected streams, so its cost depends on their number, but not on their length.
  */
+
+import type { AuditEntry } from '../../api/audit.ts';
 import type { Database } from '../database.ts';
 import { param, type Sql, sql } from '../sql.ts';
-
-export const AUDIT_OUTCOMES = ['succeeded', 'failed', 'cancelled', 'unknown'] as const;
-/** A cursor is the time in milliseconds and the ID of the previous page's last entry. */
-export const AUDIT_CURSOR = '^[0-9]{1,14}-[0-9]{1,18}$';
-
-/** An entry, as the API describes it. */
-export interface AuditEntry {
-  readonly id: string;
-  readonly created_at: string;
-  readonly actor: string;
-  readonly key_id: string | null;
-  readonly action: string;
-  readonly target: string;
-  readonly outcome: (typeof AUDIT_OUTCOMES)[number];
-  readonly code: string | null;
-  readonly request_id: string;
-  readonly detail: Readonly<Record<string, unknown>>;
-}
 
 export interface AuditFilter {
   /** An action, or a subject for all its actions. */

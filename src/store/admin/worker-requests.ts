@@ -7,6 +7,7 @@
  * without being claimed can therefore never take effect, even if its gateway has crashed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { InvitationStatus, WorkerStatus } from '../../api/workers.ts';
 import {
   type ErrorJson,
   systemCodeOf,
@@ -19,26 +20,12 @@ import { type AuditContext, withOutcome, writeAudit } from '../audit.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
 import { raw, sql } from '../sql.ts';
-import type { WorkerStatus } from './monitoring.ts';
 
 /** A worker and the tasks that are assigned to it, as the API describes them. */
-export interface WorkerDetails extends WorkerStatus, WorkerAdvice {
+export interface WorkerDetails extends Omit<WorkerStatus, 'reason'>, WorkerAdvice {
   readonly memory_bytes: number;
   readonly usage: WorkerFigures | null;
   readonly leases: { task_id: string; request_id: string; attempt: number; epoch: number; started: boolean }[];
-}
-
-/** An invitation, as the API describes it. */
-export interface InvitationStatus {
-  readonly id: string;
-  readonly uses_left: number;
-  readonly ephemeral: boolean;
-  readonly workers: number | null;
-  readonly quarantined: boolean;
-  readonly owners: string[] | null;
-  readonly slots: number | null;
-  readonly pool: string | null;
-  readonly expires_at: string | null;
 }
 
 /** What the leader does on request. Arguments and results are JSON. A change resolves after its Raft commit. */

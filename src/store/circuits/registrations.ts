@@ -4,6 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import type { RegistrationStatus } from '../../api/circuits.ts';
 import { fromHex, isUuid, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type { AuditContext } from '../audit.ts';
@@ -57,12 +58,10 @@ export interface NewRegistration {
   readonly by: AuditContext;
 }
 
-export const REGISTRATION_STATUSES = ['pending', 'validating', 'ready', 'failed', 'cancelled'] as const;
-
 export interface Registration {
   readonly id: string;
   readonly circuitId: string;
-  readonly status: (typeof REGISTRATION_STATUSES)[number];
+  readonly status: RegistrationStatus;
   readonly stage: string;
   /** Completed fraction of the stage, from 0 to 1. */
   readonly progress: number;

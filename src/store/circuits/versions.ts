@@ -4,6 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import type { CircuitStatus } from '../../api/circuits.ts';
 import { fromHex, invariant, toHex, ZkraftError } from '../../common/index.ts';
 import {
   type BlobStore,
@@ -35,12 +36,10 @@ export interface ScheduledVersion extends PinnedCircuit, CircuitName {
   readonly isSuspended: boolean;
 }
 
-export const CIRCUIT_STATUSES = ['ready', 'suspended', 'retired'] as const;
-
 /** A circuit version: an immutable manifest and the version's current state. */
 export interface CircuitVersion extends ScheduledVersion {
   /** A version that is both retired and suspended has the status `retired`. */
-  readonly status: (typeof CIRCUIT_STATUSES)[number];
+  readonly status: CircuitStatus;
   readonly suspendedReason?: string;
   readonly isDefault: boolean;
   readonly createdAt: Date;

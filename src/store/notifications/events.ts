@@ -5,7 +5,8 @@
  * numbers again, but not the same times, so a read detects an ID from another history.
  */
 
-import { TERMINAL_STATUSES, type TerminalStatus, ZkraftError } from '../../common/index.ts';
+import type { EventSubject, EventType } from '../../api/events.ts';
+import { type TerminalStatus, ZkraftError } from '../../common/index.ts';
 import { cutoffTime } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
@@ -13,17 +14,8 @@ import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
 import type { Metadata } from '../tasks/submission-types.ts';
 
-const SUBJECTS = ['task', 'batch', 'item'] as const;
-
-/** The subject is a single task, a whole batch or one item of a batch. */
-export type EventType = `${(typeof SUBJECTS)[number]}.${TerminalStatus}`;
-export const EVENT_TYPES = SUBJECTS.flatMap((subject) =>
-  TERMINAL_STATUSES.map((outcome): EventType => `${subject}.${outcome}`),
-);
-
 /** The position before an owner's first event. Every other position is the ID of the preceding event. */
 export const STREAM_START = '0';
-export const POSITION_PATTERN = '^(0|[1-9][0-9]{0,14}-[0-9]{1,18})$';
 
 /** An event in the form that clients receive, both on the event stream and in a webhook's request body. */
 export interface OwnerEvent {
@@ -52,7 +44,7 @@ const ID = sql`seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint 
 
 interface EventColumns {
   id: string;
-  subject: (typeof SUBJECTS)[number];
+  subject: EventSubject;
   status: TerminalStatus;
   created_at: Date;
   task_id: string;

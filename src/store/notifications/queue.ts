@@ -4,17 +4,11 @@
  * A gateway leases a delivery for one attempt. If the gateway crashes or cannot log the attempt, the lease expires and
  * any gateway repeats the attempt. All times come from the database's clock.
  */
+
+import type { DeliveryAttempt } from '../../api/webhooks.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
 import { param, type Run, raw, type Sql, sql } from '../sql.ts';
-
-/** An entry of the delivery log, in the form that clients receive. An attempt without `error` succeeded. */
-export interface DeliveryAttempt {
-  readonly at: string;
-  readonly duration_ms: number;
-  readonly http_status?: number;
-  readonly error?: string;
-}
 
 /** A delivery that one gateway holds. The lease has no effect once the delivery has more than `attemptCount` attempts. */
 export interface DeliveryLease {

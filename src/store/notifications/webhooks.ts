@@ -6,6 +6,8 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import type { EventType } from '../../api/events.ts';
+import type { DeliveryAttempt, DeliveryStatus } from '../../api/webhooks.ts';
 import { canonicalHash, isPlaintextUrl, plaintextRefused, sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
@@ -15,8 +17,8 @@ import { isSameRequest } from '../repeated-requests.ts';
 import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
-import { type EventType, mayHaveMore, readEvents, seqOf } from './events.ts';
-import { announceDeliveries, type DeliveryAttempt } from './queue.ts';
+import { mayHaveMore, readEvents, seqOf } from './events.ts';
+import { announceDeliveries } from './queue.ts';
 
 /** The fields of a webhook that its owner sets. */
 export interface WebhookSettings {
@@ -50,9 +52,6 @@ export interface WebhookCaller {
   readonly requestId: string;
   readonly keyId?: string | undefined;
 }
-
-export const DELIVERY_STATUSES = ['pending', 'succeeded', 'failed'] as const;
-export type DeliveryStatus = (typeof DELIVERY_STATUSES)[number];
 
 /** One event for one webhook. */
 export interface DeliveryRow {

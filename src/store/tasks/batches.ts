@@ -11,6 +11,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
+  BATCH_SIZE_MAX,
   fromHex,
   isTerminal,
   isUuid,
@@ -44,8 +45,6 @@ import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
 
-/** Maximum number of items in a batch. */
-export const BATCH_SIZE_MAX = 1_000;
 /** Maximum number of links in a transition chain. Any one update of a tree fits, whatever the size of the circuit. */
 export const CHAIN_LINKS_MAX = 5_000;
 /** Maximum size of the public signals that are read for one page of results. One task has up to 128 KiB. */

@@ -12,8 +12,6 @@ import {
 } from '../../prover/internal.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
-/** Maximum length of a cursor, in bytes of UTF-8. */
-export const CURSOR_BYTES_MAX = 256;
 export const TAGS_MAX = 100;
 
 /** The state of a tree at one version. */

@@ -1,5 +1,6 @@
 /** `zkraft admin audit`: reads the audit log through the gateway, or all of it from the database. */
 import type { AuditEntry } from '../../../client/index.ts';
+import { AUDIT_CURSOR } from '../../../common/index.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { PAGE_OPTIONS, parseTimeFlag, settingsFlags, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
@@ -31,7 +32,7 @@ export const audit = defineCommand(
     const page = client
       ? await client.auditLog({ action, actor, limit, cursor, ...range })
       : await withStore(argv, terminal, async (store) => {
-          await checkPage(limit, cursor);
+          checkPage(limit, cursor);
           return await store.audit.list(undefined, {
             action,
             actor,
@@ -50,8 +51,7 @@ export const audit = defineCommand(
 );
 
 /** Checks the flags that the gateway would otherwise check. */
-async function checkPage(limit: number, cursor: string | undefined): Promise<void> {
-  const { AUDIT_CURSOR } = await import('../../../store/index.ts');
+function checkPage(limit: number, cursor: string | undefined): void {
   if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX) {
     throw usageError(`--limit must be from 1 to ${LIMIT_MAX}, got ${limit}`, 'limit');
   }

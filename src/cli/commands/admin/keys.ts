@@ -4,7 +4,7 @@
  */
 import type { Arguments, Argv, CommandModule } from 'yargs';
 import type { ApiKey, NewApiKey, Scope } from '../../../client/index.ts';
-import { parseDurationMs } from '../../../common/index.ts';
+import { DEFAULT_SCOPES, parseDurationMs } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
 import { defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, requiredOption, settingsFlags, stringOption } from '../../framework/options.ts';
@@ -23,7 +23,7 @@ interface Keys {
 }
 
 async function databaseKeys({ keys }: Store): Promise<Keys> {
-  const { apiKeyJson, DEFAULT_SCOPES, newApiKey } = await import('../../../store/index.ts');
+  const { apiKeyJson, newApiKey } = await import('../../../store/index.ts');
   return {
     async createKey({ name, scopes = DEFAULT_SCOPES, expires_in: lifetime }) {
       const { key, hash } = newApiKey();
