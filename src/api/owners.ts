@@ -1,7 +1,7 @@
 /** Request and response schemas of /api/v1/usage and /api/v1/owners. */
 
 import { closed, nextCursor, pageCursor, pageLimit, successResponse } from './common.ts';
-import { Type } from './typebox.ts';
+import { type Static, type TObject, Type } from './typebox.ts';
 
 export const OWNER = '^[A-Za-z0-9._-]{1,64}$';
 const PROOFS_MAX = 1_000_000_000;
@@ -52,6 +52,10 @@ const usageFields = {
     description: 'current size of the audit rows, events, webhook deliveries and registrations',
   }),
 };
+
+export type OwnerSettings = Static<TObject<typeof settingsFields>>;
+export type UsageTotals = Static<TObject<typeof totalsFields>>;
+export type OwnerUsage = Static<TObject<typeof usageFields>>;
 
 const periodResponseFields = { from: Type.String(), to: Type.String() };
 

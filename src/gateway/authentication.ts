@@ -154,7 +154,7 @@ class KeyCache {
   async #lookUp(hash: Uint8Array): Promise<Identity | undefined> {
     const row = await this.#lookup.findLive(hash);
     if (row === undefined) return undefined;
-    if (row.lastUsedAt === undefined || Math.abs(Date.now() - row.lastUsedAt.getTime()) > RECORD_USE_INTERVAL_MS) {
+    if (row.last_used_at === null || Math.abs(Date.now() - row.last_used_at.getTime()) > RECORD_USE_INTERVAL_MS) {
       // Best effort: recording the last use must not delay or fail the request.
       this.#lookup.recordUse(row.id).catch((thrown: unknown) => {
         this.#logger.warn(

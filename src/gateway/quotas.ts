@@ -141,12 +141,12 @@ export class QuotaAccount {
 
   async #readCounts(storedTasks: number): Promise<Counts> {
     const quota = await this.#options.quota?.(this.#owner);
-    const pendingMax = quota?.pendingProofsMax ?? this.#options.max;
+    const pendingMax = quota?.pending_proofs_max ?? this.#options.max;
     return {
       pending: await this.#options.count(this.#owner),
       pendingMax,
-      daily: quota?.dailyProofs ?? 0,
-      dailyMax: quota?.dailyProofsMax ?? Number.POSITIVE_INFINITY,
+      daily: quota?.daily_proofs ?? 0,
+      dailyMax: quota?.daily_proofs_max ?? Number.POSITIVE_INFINITY,
       storedTasks,
     };
   }

@@ -10,7 +10,7 @@ export {
 } from './admin/api-keys.ts';
 export type { AuditLog } from './admin/audit-log.ts';
 export type { MonitoringStore, StatusStore, SubmissionRow } from './admin/monitoring.ts';
-export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
+export type { DayRange, OwnerQuota, OwnerStore } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
 export type * from './admin/status.ts';
 export * from './admin/worker-requests.ts';

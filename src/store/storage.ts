@@ -13,13 +13,13 @@ import type { NewBatchItem, Submission } from './tasks/submission-types.ts';
 /** The bytes that count against an owner's quota. */
 export interface StorageUsage {
   /** Includes deleted trees until their rows have been removed. */
-  readonly treeBytes: number;
+  readonly tree_bytes: number;
   /** Uploads and circuit files, including deleted uploads until their content has been removed. */
-  readonly fileBytes: number;
+  readonly file_bytes: number;
   /** Tasks with their results, inputs and idempotency keys. */
-  readonly taskBytes: number;
+  readonly task_bytes: number;
   /** Audit rows, events, webhook deliveries and circuit registrations. */
-  readonly logBytes: number;
+  readonly log_bytes: number;
 }
 
 /** A task's row with its proof, its event history and their index entries, without the parts whose size varies. */
@@ -66,7 +66,7 @@ const ownerFiles = (owner: Sql): Sql => sql`
   UNION SELECT uuid_send(id), bytes FROM blob_objects o WHERE o.uploader = ${owner} AND ${IS_UNUSED_OBJECT}`;
 
 /** Sums of bytes, which are null if there are no rows. */
-export type StorageColumns = Record<'tree_bytes' | 'file_bytes' | 'task_bytes' | 'log_bytes', string | null>;
+export type StorageColumns = Record<keyof StorageUsage, string | null>;
 
 /** Builds a query for the one row that `storageOf` converts. */
 export const storageQuery = (owner: Sql) => sql<StorageColumns>`
@@ -76,10 +76,10 @@ export const storageQuery = (owner: Sql) => sql<StorageColumns>`
   FROM owner_storage WHERE owner_storage.owner = ${owner}`;
 
 export const storageOf = (row: StorageColumns): StorageUsage => ({
-  treeBytes: Number(row.tree_bytes),
-  fileBytes: Number(row.file_bytes),
-  taskBytes: Number(row.task_bytes),
-  logBytes: Number(row.log_bytes),
+  tree_bytes: Number(row.tree_bytes),
+  file_bytes: Number(row.file_bytes),
+  task_bytes: Number(row.task_bytes),
+  log_bytes: Number(row.log_bytes),
 });
 
 /** Returns the bytes that count against the owner's quota, including those that the caller's transaction has added. */

@@ -129,13 +129,13 @@ describe('database API keys', () => {
     assert.equal((await circuits(headers)).status, 401);
   });
 
-  test('the first use of a key sets lastUsedAt, and another use two seconds later leaves lastUsedAt unchanged', async (t) => {
+  test('the first use of a key sets last_used_at, and another use two seconds later leaves last_used_at unchanged', async (t) => {
     const clock = freezeClock(t);
     const { id, headers } = await createKey('used');
-    const lastUsed = async () => (await store.keys.list(undefined, 1_000)).find((row) => row.id === id)?.lastUsedAt;
-    assert.equal(await lastUsed(), undefined);
+    const lastUsed = async () => (await store.keys.list(undefined, 1_000)).find((row) => row.id === id)?.last_used_at;
+    assert.equal(await lastUsed(), null);
     assert.equal((await circuits(headers)).status, 200);
-    await until(async () => (await lastUsed()) !== undefined);
+    await until(async () => (await lastUsed()) !== null);
     const first = await lastUsed();
     assert.ok(first instanceof Date);
     clock.advance(KEY_CACHE_MS);
@@ -199,13 +199,13 @@ describe('API key lookups', () => {
     freezeClock(t);
     let lookups = 0;
     const { key, hash } = newApiKey();
-    const row = { id: 'k', name: 'alice', scopes: ['read' as const], createdAt: new Date() };
+    const row = { id: 'k', name: 'alice', scopes: ['read' as const], created_at: new Date() };
     const fixture = await withLookup({
       findLive: async (digest) => {
         lookups += 1;
         await sleep(20);
         if (Buffer.compare(digest, hash) !== 0) return undefined;
-        return { ...row, expiresAt: undefined, revokedAt: undefined, lastUsedAt: new Date() };
+        return { ...row, expires_at: null, revoked_at: null, last_used_at: new Date() };
       },
       recordUse: async () => assert.fail('a recently used key must not be updated'),
     });
@@ -231,8 +231,8 @@ describe('API key lookups', () => {
           lookups += 1;
           await sleep(lookupMs);
           if (Buffer.compare(digest, valid.hash) !== 0) return undefined;
-          const timestamps = { expiresAt: undefined, revokedAt: undefined, lastUsedAt: new Date() };
-          return { id: 'k', name: 'alice', scopes: ['read'], createdAt: new Date(), ...timestamps };
+          const timestamps = { expires_at: null, revoked_at: null, last_used_at: new Date() };
+          return { id: 'k', name: 'alice', scopes: ['read'], created_at: new Date(), ...timestamps };
         },
         recordUse: async () => {},
       },

@@ -121,10 +121,10 @@ test('quotas count the proofs in a batch, and the daily quota includes completed
   const [done = '', lost = '', dropped = ''] = await pendingIds('dave');
   await project([completed(done, 10), failed(lost, 10), pending(dropped, 10, { status: 'cancelled' })]);
   assert.equal((await dave.usage({ from: '2020-01-01' })).cancelled, 1);
-  const { dailyProofs } = await store.owners.quota('dave', null);
+  const { daily_proofs } = await store.owners.quota('dave', null);
   const today = (await dave.usage({ from: new Date().toISOString().slice(0, 10) })).proofs;
   // The finished tasks no longer count if the UTC day has just changed.
-  assert.ok(dailyProofs === 4 || today === 0, `${dailyProofs} proofs`);
+  assert.ok(daily_proofs === 4 || today === 0, `${daily_proofs} proofs`);
 });
 
 test('only an administrator changes settings, omitted settings are kept, and the leader reads the weights', async () => {

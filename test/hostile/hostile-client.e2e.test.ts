@@ -119,7 +119,7 @@ describe('authentication bypass attempts', () => {
     const expired = await gateway.key('alice', ['read'], 1_000);
     const revoked = await gateway.key('alice');
     const page = await gateway.store.keys.list(undefined, 100);
-    const last = page.filter(({ name, expiresAt }) => name === 'alice' && expiresAt === undefined).at(-1);
+    const last = page.filter(({ name, expires_at }) => name === 'alice' && expires_at === null).at(-1);
     await gateway.store.keys.revoke(last?.id ?? '', { actor: 'test', requestId: 'test' });
     await sleep(1_100);
     const never = `Bearer zkr_${randomBytes(32).toString('base64url')}`;

@@ -75,7 +75,7 @@ describe('store access control', () => {
       const { row } = await createKey('bob');
       const first = await store.keys.revoke(row.id.slice(0, 13).toUpperCase(), BY);
       assert.equal(first.id, row.id);
-      assert.ok(first.revokedAt instanceof Date);
+      assert.ok(first.revoked_at instanceof Date);
       assert.deepEqual(await store.keys.revoke(row.id, BY), first);
       const actions = (await auditRows(url, { target: row.id })).map(({ action }) => action);
       assert.deepEqual(actions, ['key.create', 'key.revoke']);
@@ -106,22 +106,22 @@ describe('store access control', () => {
       }
       const { rows } = await client.query('SELECT id FROM api_keys');
       assert.deepEqual(all.map(({ id }) => id).sort(), rows.map(({ id }) => id).sort());
-      assert.ok(all.some(({ revokedAt }) => revokedAt));
+      assert.ok(all.some(({ revoked_at }) => revoked_at));
       assert.ok(all.every((row) => !('hash' in row)));
     });
 
     test("an API key's last-used time is updated at most once a minute", async () => {
       const { row, hash } = await createKey('user');
-      assert.equal(row.lastUsedAt, undefined);
+      assert.equal(row.last_used_at, null);
       await store.keys.recordUse(row.id);
-      const first = (await store.keys.findLive(hash))?.lastUsedAt;
+      const first = (await store.keys.findLive(hash))?.last_used_at;
       assert.ok(first instanceof Date);
       await sleep(5);
       await store.keys.recordUse(row.id);
-      assert.deepEqual((await store.keys.findLive(hash))?.lastUsedAt, first);
+      assert.deepEqual((await store.keys.findLive(hash))?.last_used_at, first);
       await client.query(`UPDATE api_keys SET last_used_at = now() - interval '61 seconds' WHERE id = $1`, [row.id]);
       await store.keys.recordUse(row.id);
-      const later = (await store.keys.findLive(hash))?.lastUsedAt;
+      const later = (await store.keys.findLive(hash))?.last_used_at;
       assert.ok(later && later >= first);
     });
 

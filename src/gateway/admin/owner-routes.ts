@@ -5,7 +5,7 @@ import * as schemas from '../../api/owners.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../../store/index.ts';
+import type { DayRange, OwnerStore } from '../../store/index.ts';
 import { actorOf } from '../circuits/routes.ts';
 
 export interface OwnerRouteDependencies
@@ -39,11 +39,11 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
       const days = await owners.dailyUsage(request.owner, period);
       return successBody(request, {
         ...period,
-        ...usageJson(usage),
-        pending_proofs_max: usage.pendingProofsMax ?? deps['server.pending_tasks_max'],
-        daily_proofs_max: usage.dailyProofsMax ?? (deps['server.daily_proofs_max'] || null),
+        ...usage,
+        pending_proofs_max: usage.pending_proofs_max ?? deps['server.pending_tasks_max'],
+        daily_proofs_max: usage.daily_proofs_max ?? (deps['server.daily_proofs_max'] || null),
         storage_bytes_max: deps['server.storage_bytes_max'],
-        days: days.map((totals) => ({ day: totals.day, ...totalsJson(totals) })),
+        days,
       });
     },
   );
@@ -69,8 +69,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
       const period = periodOf(request.query);
       const pageSize = Number(request.query.limit);
       const rows = await owners.list(period, request.query.cursor, pageSize);
-      const last = rows[pageSize - 1];
-      return successBody(request, { ...period, owners: rows.map(usageJson), ...(last && { next_cursor: last.owner }) });
+      return successBody(request, { ...period, owners: rows, next_cursor: rows[pageSize - 1]?.owner });
     },
   );
 
@@ -97,14 +96,12 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
     },
     async (request) => {
       const { name: owner } = request.params;
-      const { weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax } = request.body;
       const { dedicated_workers: dedicatedWorkers, ...others } = request.body;
       if (dedicatedWorkers !== undefined) request.requireScope('access');
       if (dedicatedWorkers === undefined || Object.keys(others).length > 0) request.requireScope('admin');
-      const changes = { weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers };
-      const settings = await owners.update(owner, changes, actorOf(request));
-      request.log.info({ owner, ...settingsJson(settings) }, 'owner settings changed');
-      return successBody(request, { owner, ...settingsJson(settings) });
+      const settings = await owners.update(owner, request.body, actorOf(request));
+      request.log.info({ owner, ...settings }, 'owner settings changed');
+      return successBody(request, { owner, ...settings });
     },
   );
 }
@@ -125,27 +122,3 @@ function periodOf(query: Partial<DayRange>): DayRange {
     remedy: 'use an earlier from or a later to',
   });
 }
-
-const settingsJson = ({ weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers }: OwnerSettings) => ({
-  dedicated_workers: dedicatedWorkers,
-  weight,
-  pending_proofs_max: pendingProofsMax,
-  daily_proofs_max: dailyProofsMax,
-});
-
-const totalsJson = ({ proofs, failed, cancelled, provingMs }: UsageTotals) => ({
-  proofs,
-  failed,
-  cancelled,
-  proving_seconds: provingMs / 1_000,
-});
-
-const usageJson = (usage: OwnerUsage) => ({
-  owner: usage.owner,
-  ...settingsJson(usage),
-  ...totalsJson(usage),
-  tree_bytes: usage.treeBytes,
-  file_bytes: usage.fileBytes,
-  task_bytes: usage.taskBytes,
-  log_bytes: usage.logBytes,
-});

@@ -329,11 +329,11 @@ const describeWebhook = ({ previousSecret, ...row }: WebhookRow) => ({
 
 const describeDelivery = (row: DeliveryRow) => ({
   delivery_id: row.id,
-  webhook_id: row.webhookId,
+  webhook_id: row.webhook_id,
   status: row.status,
   event: JSON.parse(row.body) as { type: string },
-  attempt_count: row.attemptCount,
-  attempts: [...row.attempts],
-  ...(row.nextAttemptAt && { next_attempt_at: row.nextAttemptAt.toISOString() }),
-  created_at: row.createdAt.toISOString(),
+  attempt_count: row.attempt_count,
+  attempts: row.attempts,
+  next_attempt_at: row.next_attempt_at?.toISOString(),
+  created_at: row.created_at.toISOString(),
 });

@@ -26,11 +26,11 @@ export interface ApiKeyRow {
   /** Key name, which is also the owner of the tasks submitted with the key. */
   readonly name: string;
   readonly scopes: readonly Scope[];
-  readonly createdAt: Date;
-  readonly expiresAt: Date | undefined;
-  readonly revokedAt: Date | undefined;
+  readonly created_at: Date;
+  readonly expires_at: Date | null;
+  readonly revoked_at: Date | null;
   /** Approximate time of last use, updated at most once a minute. */
-  readonly lastUsedAt: Date | undefined;
+  readonly last_used_at: Date | null;
 }
 
 export interface NewApiKey {
@@ -49,16 +49,6 @@ const ROWS_MAX = 1_000;
 const EXPIRY_MS_MAX = 100 * 366 * 86_400_000;
 
 const COLUMNS = sql`id, name, scopes, created_at, expires_at, revoked_at, last_used_at`;
-
-interface KeyColumns {
-  id: string;
-  name: string;
-  scopes: Scope[];
-  created_at: Date;
-  expires_at: Date | null;
-  revoked_at: Date | null;
-  last_used_at: Date | null;
-}
 
 /** Generates a key and its hash. The key is a secret and must never be logged. */
 export function newApiKey(): { key: string; hash: Uint8Array } {
@@ -95,7 +85,7 @@ export class ApiKeyStore {
     check(key);
     const [row] = await this.#database.query(
       'creating an API key',
-      sql<KeyColumns>`WITH created AS (
+      sql<ApiKeyRow>`WITH created AS (
          INSERT INTO api_keys (id, name, hash, scopes, expires_at)
          VALUES (${randomUUID()}, ${key.name}, ${key.hash}, ${distinct(key.scopes)},
            now() + ${key.expiresInMs}::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
@@ -105,7 +95,7 @@ export class ApiKeyStore {
        SELECT * FROM created`,
     );
     if (!row) throw new ZkraftError('internal', 'the database did not return the new API key');
-    return apiKeyRowOf(row);
+    return row;
   }
 
   /** Returns whether an owner has no stored key, circuit or tree. The owner of a static key can have the last two. */
@@ -120,13 +110,12 @@ export class ApiKeyStore {
   async list(afterId: string | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
     const after = param(afterId);
     const rowsMax = Math.min(ROWS_MAX, Math.max(1, limit));
-    const rows = await this.#database.query(
+    return await this.#database.query(
       'listing API keys',
-      sql<KeyColumns>`SELECT ${COLUMNS} FROM api_keys
+      sql<ApiKeyRow>`SELECT ${COLUMNS} FROM api_keys
        WHERE ${after}::uuid IS NULL OR (created_at, id) > (SELECT created_at, id FROM api_keys WHERE id = ${after})
        ORDER BY created_at, id LIMIT ${rowsMax}`,
     );
-    return rows.map(apiKeyRowOf);
   }
 
   /**
@@ -142,11 +131,10 @@ export class ApiKeyStore {
         { field: 'id', remedy: 'list IDs with zkraft admin keys ls' },
       );
     }
-    const found = await this.#database.query(
+    const [only, other] = await this.#database.query(
       'finding an API key',
-      sql<KeyColumns>`SELECT ${COLUMNS} FROM api_keys WHERE starts_with(id::text, ${prefix}) LIMIT 2`,
+      sql<ApiKeyRow>`SELECT ${COLUMNS} FROM api_keys WHERE starts_with(id::text, ${prefix}) LIMIT 2`,
     );
-    const [only, other] = found.map(apiKeyRowOf);
     if (only === undefined) {
       throw new ZkraftError('key_not_found', `no API key ID starts with ${prefix}`, {
         field: 'id',
@@ -165,14 +153,14 @@ export class ApiKeyStore {
     }
     const [row] = await this.#database.query(
       'revoking an API key',
-      sql<KeyColumns>`WITH revoked AS (
+      sql<ApiKeyRow>`WITH revoked AS (
          UPDATE api_keys SET revoked_at = now() WHERE id = ${only.id} AND revoked_at IS NULL RETURNING ${COLUMNS}
        ), audited AS (${auditChanged(sql`revoked`, by, 'key.revoke', sql`jsonb_build_object('name', name)`)})
        SELECT * FROM revoked`,
     );
-    if (row) return apiKeyRowOf(row);
+    if (row) return row;
     // The key is already revoked. If the first query preceded the revocation, query again to get the revocation time.
-    if (!only.revokedAt) return this.revoke(only.id, by);
+    if (!only.revoked_at) return this.revoke(only.id, by);
     await this.#database.awaitStandby();
     return only;
   }
@@ -181,13 +169,13 @@ export class ApiKeyStore {
   async findLive(hash: Uint8Array): Promise<ApiKeyRow | undefined> {
     const [row] = await this.#database.query(
       'looking up an API key',
-      sql<KeyColumns>`SELECT ${COLUMNS} FROM api_keys
+      sql<ApiKeyRow>`SELECT ${COLUMNS} FROM api_keys
        WHERE hash = ${hash} AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > now())`,
     );
-    return row && apiKeyRowOf(row);
+    return row;
   }
 
-  /** Updates the key's `lastUsedAt`, at most once a minute. */
+  /** Updates the key's `last_used_at`, at most once a minute. */
   async recordUse(id: string): Promise<void> {
     await this.#database.query(
       'recording the use of an API key',
@@ -202,10 +190,10 @@ export const apiKeyJson = (row: ApiKeyRow) => ({
   id: row.id,
   name: row.name,
   scopes: [...row.scopes],
-  created_at: row.createdAt.toISOString(),
-  expires_at: row.expiresAt?.toISOString() ?? null,
-  revoked_at: row.revokedAt?.toISOString() ?? null,
-  last_used_at: row.lastUsedAt?.toISOString() ?? null,
+  created_at: row.created_at.toISOString(),
+  expires_at: row.expires_at?.toISOString() ?? null,
+  revoked_at: row.revoked_at?.toISOString() ?? null,
+  last_used_at: row.last_used_at?.toISOString() ?? null,
 });
 
 const distinct = (scopes: readonly Scope[]): Scope[] => SCOPES.filter((scope) => scopes.includes(scope));
@@ -223,13 +211,3 @@ function check({ name, hash, scopes, expiresInMs }: NewApiKey): void {
     reject('expires', 'the key lifetime must be between 1 ms and 100 years', 'omit the lifetime for a permanent key');
   }
 }
-
-const apiKeyRowOf = (row: KeyColumns): ApiKeyRow => ({
-  id: row.id,
-  name: row.name,
-  scopes: row.scopes,
-  createdAt: row.created_at,
-  expiresAt: row.expires_at ?? undefined,
-  revokedAt: row.revoked_at ?? undefined,
-  lastUsedAt: row.last_used_at ?? undefined,
-});

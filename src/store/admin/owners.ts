@@ -3,34 +3,11 @@
  * in the statement that finishes the task.
  */
 
+import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../api/owners.ts';
 import { type AuditContext, auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { onlyRow, param, type Sql, sql } from '../sql.ts';
-import { type StorageColumns, type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
-
-/** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
-export interface OwnerSettings {
-  /** The owner's share of proving time relative to other owners, from 1 to 1,000. */
-  readonly weight: number;
-  readonly pendingProofsMax: number | null;
-  readonly dailyProofsMax: number | null;
-  /** Whether the owner's tasks go only to workers whose invitation names the owner. */
-  readonly dedicatedWorkers: boolean;
-}
-
-/** Settings to change. A setting that is absent or undefined keeps its value. */
-export type OwnerChanges = { readonly [Name in keyof OwnerSettings]?: OwnerSettings[Name] | undefined };
-
-export interface UsageTotals {
-  /** Number of accepted proofs. */
-  readonly proofs: number;
-  /** Number of failed tasks. */
-  readonly failed: number;
-  /** Number of cancelled tasks. */
-  readonly cancelled: number;
-  /** Time that workers spent on the accepted proofs. */
-  readonly provingMs: number;
-}
+import { type StorageColumns, storageOf, storageQuery, storedBytes } from '../storage.ts';
 
 /** An inclusive range of UTC days, each in the form YYYY-MM-DD. */
 export interface DayRange {
@@ -38,22 +15,18 @@ export interface DayRange {
   readonly to: string;
 }
 
-/** An owner's settings, its usage in a range of days, and its current storage. */
-export interface OwnerUsage extends OwnerSettings, UsageTotals, StorageUsage {
-  readonly owner: string;
+type Limits = Pick<OwnerSettings, 'pending_proofs_max' | 'daily_proofs_max'>;
+
+/** The limits that apply to an owner's submissions. Null means that the gateway's default applies. */
+export interface OwnerQuota extends Limits {
+  /** The tasks that finished today (UTC), with any outcome, plus the unfinished tasks. 0 without a daily limit. */
+  readonly daily_proofs: number;
 }
 
-/** The limits that apply to an owner's submissions. */
-export interface OwnerQuota extends Omit<OwnerSettings, 'weight' | 'dedicatedWorkers'> {
-  /** The tasks that finished today (UTC), with any outcome, plus the unfinished tasks. 0 if `dailyProofsMax` is null. */
-  readonly dailyProofs: number;
-}
-
-type LimitColumns = Record<'pending_proofs_max' | 'daily_proofs_max', number | null>;
-type SettingsColumns = LimitColumns & { weight: number; dedicated_workers: boolean | null };
+type SettingsColumns = Limits & { weight: number; dedicated_workers: boolean | null };
 type TotalsColumns = Record<'proofs' | 'failed' | 'cancelled' | 'proving_ms', string | null>;
 type UsageColumns = { owner: string } & SettingsColumns & TotalsColumns & StorageColumns;
-type QuotaColumns = LimitColumns & { daily_proofs: string | null };
+type QuotaColumns = Limits & { daily_proofs: string | null };
 
 const isDayIn = ({ from, to }: DayRange): Sql => sql`day BETWEEN ${param(from)} AND ${param(to)}`;
 
@@ -114,7 +87,7 @@ export class OwnerStore {
   }
 
   /** Lists the owners that follow `after` by name and have an API key, settings, usage, tasks, trees or files. */
-  async list(days: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]> {
+  async list(days: DayRange, after: string | undefined, limit: number): Promise<OwnerUsage[]> {
     const isInRange = isDayIn(days);
     const names = sql`
       SELECT owner FROM (
@@ -127,14 +100,9 @@ export class OwnerStore {
   }
 
   /** Changes the given settings and writes an audit row. */
-  async update(owner: string, changes: OwnerChanges, by: AuditContext): Promise<OwnerSettings> {
-    const { weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers } = changes;
-    const columns = JSON.stringify({
-      weight,
-      dedicated_workers: dedicatedWorkers,
-      pending_proofs_max: pendingProofsMax,
-      daily_proofs_max: dailyProofsMax,
-    });
+  async update(owner: string, changes: Partial<OwnerSettings>, by: AuditContext): Promise<OwnerSettings> {
+    const { weight, dedicated_workers, pending_proofs_max, daily_proofs_max } = changes;
+    const columns = JSON.stringify({ weight, dedicated_workers, pending_proofs_max, daily_proofs_max });
     const statement = updateOwner({ owner: param(owner), changes: param(columns), by });
     return settingsOf(onlyRow(await this.#database.query('updating an owner', statement)));
   }
@@ -147,19 +115,15 @@ export class OwnerStore {
   /** Returns the owner's limits. `defaultDailyMax` applies if the owner has no daily limit of its own. */
   async quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota> {
     const row = onlyRow(await this.#database.query('reading a quota', quotaQuery(param(owner), defaultDailyMax)));
-    return { ...limitsOf(row), dailyProofs: Number(row.daily_proofs) };
+    return { ...row, daily_proofs: Number(row.daily_proofs) };
   }
 }
 
-const limitsOf = (row: LimitColumns) => ({
-  pendingProofsMax: row.pending_proofs_max,
-  dailyProofsMax: row.daily_proofs_max,
-});
-
 const settingsOf = (row: SettingsColumns): OwnerSettings => ({
+  dedicated_workers: row.dedicated_workers === true,
   weight: row.weight,
-  dedicatedWorkers: row.dedicated_workers === true,
-  ...limitsOf(row),
+  pending_proofs_max: row.pending_proofs_max,
+  daily_proofs_max: row.daily_proofs_max,
 });
 
 /** Converts sums, which are NULL if there are no rows. */
@@ -167,7 +131,7 @@ const totalsOf = (row: TotalsColumns): UsageTotals => ({
   proofs: Number(row.proofs),
   failed: Number(row.failed),
   cancelled: Number(row.cancelled),
-  provingMs: Number(row.proving_ms),
+  proving_seconds: Number(row.proving_ms) / 1_000,
 });
 
 const usageOf = (row: UsageColumns): OwnerUsage => ({

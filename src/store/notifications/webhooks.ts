@@ -57,15 +57,15 @@ export interface WebhookCaller {
 export interface DeliveryRow {
   /** The value of the `webhook-id` header. */
   readonly id: string;
-  readonly webhookId: string;
+  readonly webhook_id: string;
   readonly status: DeliveryStatus;
   /** The request body: JSON text. */
   readonly body: string;
-  readonly attemptCount: number;
+  readonly attempt_count: number;
   /** The latest attempts, oldest first. */
-  readonly attempts: readonly DeliveryAttempt[];
-  readonly nextAttemptAt: Date | undefined;
-  readonly createdAt: Date;
+  readonly attempts: DeliveryAttempt[];
+  readonly next_attempt_at: Date | null;
+  readonly created_at: Date;
 }
 
 interface DeliveryQuery {
@@ -97,17 +97,6 @@ interface WebhookColumns {
   creation_request_hash: Buffer | null;
 }
 
-interface DeliveryColumns {
-  id: string;
-  webhook_id: string;
-  status: DeliveryStatus;
-  body: string;
-  attempt_count: number;
-  attempts: DeliveryAttempt[];
-  next_attempt_at: Date | null;
-  created_at: Date;
-}
-
 const selectWebhook = (owner: string, id: string) =>
   sql<WebhookColumns>`SELECT * FROM webhooks WHERE owner = ${owner} AND id = ${id}`;
 const lockWebhook = (owner: string, id: string) => sql<WebhookColumns>`${selectWebhook(owner, id)} FOR UPDATE`;
@@ -121,7 +110,7 @@ ORDER BY random() LIMIT ${raw(FAN_OUT_WEBHOOKS_MAX)}`;
 const insertDeliveries = (
   webhookId: Sql,
   { ids, bodies, queuedAt }: { ids: string[]; bodies: string[]; queuedAt: (string | null)[] },
-) => sql<DeliveryColumns>`
+) => sql<DeliveryRow>`
 INSERT INTO webhook_deliveries (webhook_id, owner, id, body, queued_at)
 SELECT ${webhookId}, (SELECT owner FROM webhooks WHERE id = ${webhookId}), id, body, coalesce(at, now())
 FROM unnest(${ids}::uuid[], ${bodies}::text[], ${queuedAt}::timestamptz[]) AS given (id, body, at)
@@ -272,16 +261,15 @@ export class WebhookStore {
   }
 
   /** Lists deliveries, newest first. */
-  async deliveries(owner: string, id: string, query: DeliveryQuery): Promise<DeliveryRow[]> {
+  async deliveries(owner: string, id: string, query: DeliveryQuery): Promise<readonly DeliveryRow[]> {
     found(await this.#run(selectWebhook(owner, id)), id);
     const webhookId = param(id);
     const status = param(query.status);
     const before = param(query.before);
-    const rows = await this.#run(sql<DeliveryColumns>`
+    return await this.#run(sql<DeliveryRow>`
       SELECT * FROM webhook_deliveries WHERE webhook_id = ${webhookId} AND (${status}::text IS NULL OR status = ${status})
         AND (${before}::uuid IS NULL OR seq < (SELECT seq FROM webhook_deliveries WHERE id = ${before} AND webhook_id = ${webhookId}))
       ORDER BY seq DESC LIMIT ${query.limit}`);
-    return rows.map(deliveryOf);
   }
 
   /** Queues a `webhook.test` message. Rejects with `storage_quota_exceeded` at the limit on pending deliveries. */
@@ -293,7 +281,7 @@ export class WebhookStore {
 
   /** Queues an immediate attempt and restarts the retry period. Rejects like `test`, or with `delivery_not_found`. */
   retry(owner: string, id: string, deliveryId: string): Promise<DeliveryRow> {
-    const update = sql<DeliveryColumns>`
+    const update = sql<DeliveryRow>`
       UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL,
         lease_expires_at = NULL
       WHERE webhook_id = ${id} AND id = ${deliveryId} RETURNING *`;
@@ -344,7 +332,7 @@ export class WebhookStore {
   }
 
   /** Runs `statement`, which queues one delivery of the webhook for immediate sending, and returns that delivery. */
-  #queueOne(owner: string, id: string, statement: Sql<DeliveryColumns>): Promise<DeliveryRow> {
+  #queueOne(owner: string, id: string, statement: Sql<DeliveryRow>): Promise<DeliveryRow> {
     return this.#database.transaction('queueing a webhook delivery', async (run) => {
       if (!found(await run(lockWebhook(owner, id)), id).enabled) {
         throw new ZkraftError('webhook_disabled', `webhook ${id} is disabled`, { remedy: 'enable it first' });
@@ -359,7 +347,7 @@ export class WebhookStore {
         throw new ZkraftError('storage_quota_exceeded', message, { remedy });
       }
       await announceDeliveries(run);
-      return deliveryOf(row);
+      return row;
     });
   }
 
@@ -438,17 +426,6 @@ function webhookOf(key: DataKey, row: WebhookColumns): WebhookRow {
     createdAt: row.created_at,
   };
 }
-
-const deliveryOf = (row: DeliveryColumns): DeliveryRow => ({
-  id: row.id,
-  webhookId: row.webhook_id,
-  status: row.status,
-  body: row.body,
-  attemptCount: row.attempt_count,
-  attempts: row.attempts,
-  nextAttemptAt: row.next_attempt_at ?? undefined,
-  createdAt: row.created_at,
-});
 
 /** Formats a hash as a version 8 UUID (RFC 9562). */
 const uuidOf = (hash: Uint8Array): string =>
