@@ -57,6 +57,7 @@ export {
 } from './store.ts';
 export { type BatchRow, type BatchStore, CHAIN_LINKS_MAX, type ItemResult } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
+export type { ListPosition } from './tasks/lists.ts';
 export type { ReadyTask, TaskEvent, TaskRow, TaskSummary } from './tasks/rows.ts';
 export {
   type CancelRequest,

@@ -62,7 +62,7 @@ test("an owner's many versions do not evict another owner's version or key [muta
   const circuits = new Circuits(artifacts, { allowsSingleParty: true });
   const use = async (owner: string, circuitId: string): Promise<void> => {
     await circuits.verificationKey(await circuits.forTask(owner, circuitId));
-    await circuits.pinnedBy({ owner, circuitId, circuitDigest: circuitId });
+    await circuits.pinnedBy({ owner, circuit_id: circuitId, circuit_digest: circuitId });
   };
   await use('bob', 'b');
   for (let i = 0; i < 600; i++) await use('eve', `e${i}`);

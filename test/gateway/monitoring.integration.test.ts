@@ -91,7 +91,7 @@ test('statistics count each outcome once, for its owner and for the network', as
   assert.equal((await pg.query('SELECT FROM queue_samples')).rowCount, 0, 'another cluster must not write samples');
   await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   const completedAfter = async (owner: string, id: string, ms: number) =>
-    completed(id, 5, { completedAtMs: ((await store.tasks.find(owner, id))?.createdAt.getTime() ?? 0) + ms });
+    completed(id, 5, { completedAtMs: ((await store.tasks.find(owner, id))?.created_at.getTime() ?? 0) + ms });
   const first = await completedAfter('ann', a, 1_000);
   await project([first, failed(c, 5), assigned(d, 5), await completedAfter('ben', own, 9_000)]);
   await project([{ ...first, fenceIndex: 6 }, await completedAfter('ann', b, 3_000)]);

@@ -589,7 +589,7 @@ describe('task cancellation and resubmission', () => {
       const as = (name: string) => ({ authorization: `Bearer key-of-${name}` });
       const id = (await submit(keyed.gateway.url, BODY, as('alice'))).json.task_id;
       assert.equal((await post(keyed.gateway.url, `/api/v1/tasks/${id}/cancel`, as('mallory'))).status, 404);
-      assert.equal((await keyed.store.tasks.find('alice', id))?.cancelRequestedAt, undefined);
+      assert.equal((await keyed.store.tasks.find('alice', id))?.cancel_requested_at, null);
       await keyed.finish(id, { status: 'failed', errorCode: 'internal' });
       assert.equal((await post(keyed.gateway.url, `/api/v1/tasks/${id}/resubmit`, as('mallory'))).status, 404);
       assert.equal(await keyed.countTasks(), 1);

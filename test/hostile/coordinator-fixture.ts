@@ -131,7 +131,7 @@ export async function startCoordinatorFixture(
     },
     ended: async (task, limitMs = 60_000) => {
       const found = await store.tasks.waitTerminal(OWNER, task.id, limitMs);
-      if (found?.completedAt === undefined)
+      if (!found?.completed_at)
         throw new Error(`timed out waiting for task ${task.id}; its status is ${found?.status}`);
       return found;
     },
@@ -214,7 +214,7 @@ export async function underAttack(
   const rejectedBefore = honest.rejections.length;
   const proved = async (): Promise<void> => {
     const row = await fixture.ended(await fixture.submit());
-    assert.deepEqual([row.status, row.workerId], ['completed', honest.client.id]);
+    assert.deepEqual([row.status, row.worker_id], ['completed', honest.client.id]);
   };
   await runAttack(fixture.target, LIMITS, proved, attack);
   assert.equal((await fixture.http('/livez')).status, 200);

@@ -60,7 +60,7 @@ afterEach(async () => {
     list.json.tasks.map((item: { task_id: string }) => item.task_id),
     [task],
   );
-  assert.equal((await gateway.store.tasks.find('alice', task))?.cancelRequestedAt, undefined);
+  assert.equal((await gateway.store.tasks.find('alice', task))?.cancel_requested_at, null);
   assertResponsive(await gateway.target.usage());
 });
 

@@ -73,11 +73,11 @@ describe('proofs from a hostile worker', () => {
       await assert.rejects(attacker.complete(lease, own.proof, own.signals), hasCode('stale_lease'));
       attacker.disconnect();
       const row = await fixture.row(task);
-      assert.deepEqual([row.completedAt, row.proof], [undefined, undefined]);
+      assert.deepEqual([row.completed_at, row.proof], [null, null]);
       const successor = await fixture.honest(`honest-after-liar-${n}`);
       t.after(() => successor.leave());
       const ended = await fixture.ended(task);
-      assert.deepEqual([ended.status, ended.workerId, ended.attempt], ['completed', successor.client.id, 2]);
+      assert.deepEqual([ended.status, ended.worker_id, ended.attempt], ['completed', successor.client.id, 2]);
       assert.deepEqual(Buffer.from(ended.proof ?? []), Buffer.from(own.proof));
     });
   }
@@ -102,7 +102,7 @@ describe('proofs from a hostile worker', () => {
     try {
       for (const task of tasks) {
         const row = await fixture.ended(task);
-        assert.deepEqual([row.status, row.workerId], ['completed', 'honest-after-lies']);
+        assert.deepEqual([row.status, row.worker_id], ['completed', 'honest-after-lies']);
         assert.ok(row.attempt <= 3, `${row.attempt} attempts`);
       }
     } finally {
@@ -220,7 +220,7 @@ describe('worker impersonation', () => {
     assert.deepEqual(victim.cancellations, []);
     await victim.complete(lease, fixture.proofs.login.proof, fixture.proofs.login.signals);
     const row = await fixture.ended(task);
-    assert.deepEqual([row.status, row.workerId, row.attempt], ['completed', 'victim', 1]);
+    assert.deepEqual([row.status, row.worker_id, row.attempt], ['completed', 'victim', 1]);
     assert.deepEqual((await eventsOf(task)).at(-1), ['completed', 1, 'victim', null]);
     await victim.drain();
     victim.disconnect();
@@ -255,7 +255,7 @@ describe('task sabotage by a hostile worker', () => {
       const { task, lease } = await hostileFirst(`says-${code}`);
       assert.deepEqual(await hostile.fail(lease, code), { willRetry: true });
       const row = await fixture.ended(task);
-      assert.deepEqual([row.status, row.workerId, row.attempt], ['completed', honest.client.id, 2]);
+      assert.deepEqual([row.status, row.worker_id, row.attempt], ['completed', honest.client.id, 2]);
     });
   }
 
@@ -274,7 +274,7 @@ describe('task sabotage by a hostile worker', () => {
     try {
       for (const item of more) {
         const row = await fixture.ended(item);
-        assert.deepEqual([row.status, row.workerId], ['completed', honest.client.id]);
+        assert.deepEqual([row.status, row.worker_id], ['completed', honest.client.id]);
         assert.ok(row.attempt <= 2, `${row.attempt} attempts`);
       }
     } finally {
@@ -291,7 +291,7 @@ describe('task sabotage by a hostile worker', () => {
     try {
       await hostile.start(lease);
       const row = await fixture.ended(task);
-      assert.deepEqual([row.status, row.workerId, row.attempt], ['completed', honest.client.id, 2]);
+      assert.deepEqual([row.status, row.worker_id, row.attempt], ['completed', honest.client.id, 2]);
       assert.deepEqual(await eventsOf(task).then((history) => history[2]), [
         'retry_scheduled',
         1,
@@ -366,7 +366,7 @@ describe('hostile registrations', () => {
       await assert.rejects(fixture.worker(id, newKey()).register(), hasCode('invalid_worker_id'));
     }
     const honest = await fixture.honest('honest-among-names');
-    assert.equal((await fixture.ended(await fixture.submit())).workerId, 'honest-among-names');
+    assert.equal((await fixture.ended(await fixture.submit())).worker_id, 'honest-among-names');
     honest.stop();
   });
 });

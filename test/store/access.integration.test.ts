@@ -206,7 +206,7 @@ describe('store access control', () => {
       await client.query(`UPDATE tasks SET created_at = '2026-01-01' WHERE owner = 'lister'`);
       for (const limit of [1, 3, 7, 100]) {
         const seen: string[] = [];
-        for (let last: { createdAt: Date; id: string } | undefined; ; ) {
+        for (let last: { created_at: Date; id: string } | undefined; ; ) {
           const { rows: page } = await store.tasks.list('lister', { limit, ...(last ? { after: last } : {}) });
           seen.push(...page.map(({ id }) => id));
           last = page.at(-1);
@@ -215,7 +215,7 @@ describe('store access control', () => {
         assert.deepEqual(seen, [...ids].sort().reverse());
       }
       const [first] = (await store.tasks.list('lister', { limit: 1 })).rows;
-      assert.ok(first && first.proof === undefined);
+      assert.ok(first && first.proof === null);
     });
 
     test('a task list can be filtered by status', async () => {
@@ -224,7 +224,7 @@ describe('store access control', () => {
       await store.scheduling.project({ clusterId: CLUSTER, generation: 1 }, 0, 1, [failed(task.id, 1)]);
       const { rows: list } = await store.tasks.list('lister', { status: 'failed', limit: 100 });
       assert.deepEqual(
-        list.map(({ id, errorCode }) => [id, errorCode]),
+        list.map(({ id, error_code }) => [id, error_code]),
         [[task.id, 'attempts_exhausted']],
       );
       assert.equal((await store.tasks.list('lister', { status: 'pending', limit: 100 })).rows.length, 7);

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { type BatchActivity, batchProgress, type ProofTimes } from '../../src/store/tasks/batch-progress.ts';
 
 const NOW_MS = 1_800_000_000_000;
-const WAITING = { waitingReason: 'queued' };
+const WAITING = { waiting_reason: 'queued' };
 
 /** Returns `count` consecutive bursts of `size` proofs each. */
 const bursts = (count: number, size: number, burstMs: number, fromMs = 0): ProofTimes[] =>

@@ -71,7 +71,7 @@ describe('batches', () => {
       [1, 1, new Date(completedAtMs)],
       [2, 0, null],
     ]);
-    assert.equal((await page(item(ids, 0), 0))?.items[0]?.errorMessage, errorMessage);
+    assert.equal((await page(item(ids, 0), 0))?.items[0]?.error_message, errorMessage);
     assert.equal(
       (await rows('SELECT owner, seq, subject FROM events ORDER BY 1, 2')).join(' '),
       'alice,1,item alice,2,item alice,3,batch bob,1,item bob,2,item',
@@ -157,11 +157,11 @@ describe('batches', () => {
     await project(assigned(item(ids, 0), 1));
     assert.equal((await store.batches.findBatch('alice', id))?.status, 'in_progress');
     await project(completed(item(ids, 0), 1));
-    assert.equal((await store.batches.findBatch('alice', id))?.completedAt, undefined);
+    assert.equal((await store.batches.findBatch('alice', id))?.completed_at, null);
     await project(completed(item(ids, 1), 1));
     const batch = await waiting;
     assert.deepEqual([batch?.status, batch?.counts.completed], ['completed', 2]);
-    assert.ok(batch?.completedAt);
+    assert.ok(batch?.completed_at);
   });
 
   test(
@@ -199,11 +199,12 @@ describe('batches', () => {
     const id = await insert('downloading', [5, 6]);
     const itemId = item(await itemsOf(id), 1);
     await project(assigned(itemId, 1));
-    const { workerId = '', circuitDigest } = (await store.tasks.find('alice', itemId)) ?? {};
-    const preparations = { [`${workerId}/${circuitDigest}`]: { workerId, downloadedBytes: 1, totalBytes: 2 } };
+    const row = (await store.tasks.find('alice', itemId)) ?? assert.fail();
+    const workerId = row.worker_id ?? '';
+    const preparations = { [`${workerId}/${row.circuit_digest}`]: { workerId, downloadedBytes: 1, totalBytes: 2 } };
     const leader = { role: 'coordinator', name: 'c1', certificates: [], isLeader: true, preparations } as const;
     await store.scheduling.leaderStatus.report(leader, CLUSTER.clusterId);
-    assert.match((await store.batches.findBatch('alice', id))?.waitingReason ?? '', /downloading .*1 B of 2 B/);
+    assert.match((await store.batches.findBatch('alice', id))?.waiting_reason ?? '', /downloading .*1 B of 2 B/);
   });
 
   test("a batch has an estimate or a waiting reason, although the leader's clock is wrong", async () => {
@@ -219,7 +220,7 @@ describe('batches', () => {
     const progress = async () => {
       await client.query('UPDATE cluster_status SET updated_at = now()');
       const batch = await store.batches.findBatch('alice', id);
-      return [batch?.estimate?.proofsPerSecond, batch?.waitingReason].join('');
+      return [batch?.estimate?.proofsPerSecond, batch?.waiting_reason].join('');
     };
     const times = { startedAtMs: 1_700_000_000_000, completedAtMs: 1_700_000_000_500 };
     assert.match(await progress(), /^the task is queued/);
@@ -261,7 +262,7 @@ describe('batches', () => {
     await project(completed(item(ids, 0), 1), completed(item(ids, 1), 1), completed(item(ids, 3), 1));
     const first = await page(id, undefined, 1);
     assert.deepEqual(
-      first?.items.map(({ input, batchItem: entry }) => [input, entry?.position]),
+      first?.items.map(({ input, position }) => [input, position]),
       [[sampleContent('results', 9).input.subarray(0, 32), 0]],
     );
     assert.deepEqual(
@@ -316,7 +317,7 @@ describe('batches', () => {
     const requested = await store.batches.requestCancel({ id, owner: undefined, by: 'operator ann', requestId: 'r' });
     assert.deepEqual([requested?.outcome, requested?.batch.owner], ['requested', 'alice']);
     for (const itemId of await itemsOf(id)) {
-      assert.equal((await store.tasks.taskHistory(itemId))?.task.cancelRequestedBy, 'operator ann');
+      assert.equal((await store.tasks.taskHistory(itemId))?.task.cancel_requested_by, 'operator ann');
     }
     assert.equal(
       await store.batches.requestCancel({ id: randomUUID(), owner: undefined, by: 'operator ann', requestId: 'r' }),
@@ -329,7 +330,7 @@ describe('batches', () => {
     const ids = await itemsOf(id);
     await project(failed(item(ids, 0), 1));
     const again = await store.tasks.resubmit('alice', item(ids, 0), 'r');
-    assert.deepEqual([again?.outcome, again?.task.batchItem], ['created', { batchId: id, position: 0 }]);
+    assert.deepEqual([again?.outcome, again?.task.batch_id, again?.task.position], ['created', id, 0]);
   });
 
   test('the schema rejects inconsistent batch counts and missing or duplicate item positions', async () => {

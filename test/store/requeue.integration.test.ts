@@ -155,7 +155,7 @@ describe('requeue', () => {
     assert.deepEqual([requeued, error.code], [3, 'data_corrupt']);
     const { success, created, task } = JSON.parse((await cli(id)).stdout);
     assert.deepEqual([success, created], [true, false]);
-    assert.deepEqual((await store.tasks.find('alice', id))?.resubmittedAs, [task.task_id]);
+    assert.deepEqual((await store.tasks.find('alice', id))?.resubmitted_as, [task.task_id]);
   });
 
   const GROUP = scaled(100, 1_000);

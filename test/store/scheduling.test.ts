@@ -230,18 +230,18 @@ describe('SchedulingStore', () => {
     assert.equal(await store.scheduling.project(CLUSTER, 0, 5, rows), true);
     const done = await find(a);
     assert.deepEqual(
-      [done?.status, done?.workerId, done?.startedAt?.getTime(), done?.completedAt?.getTime()],
+      [done?.status, done?.worker_id, done?.started_at?.getTime(), done?.completed_at?.getTime()],
       ['completed', 'worker-1', 1_700_000_000_123, 1_700_000_000_456],
     );
-    assert.deepEqual(done?.proof, new Uint8Array(256).fill(7));
-    assert.deepEqual(done?.publicSignals, new Uint8Array(64).fill(9));
+    assert.deepEqual(done?.proof, Buffer.alloc(256, 7));
+    assert.deepEqual(done?.public_signals, Buffer.alloc(64, 9));
     const lost = await find(b);
     assert.deepEqual(
-      [lost?.status, lost?.errorCode, lost?.errorMessage],
+      [lost?.status, lost?.error_code, lost?.error_message],
       ['failed', 'attempts_exhausted', 'three times'],
     );
     const leased = await find(c);
-    assert.deepEqual([leased?.status, leased?.workerId, leased?.attempt], ['assigned', 'gpu-7', 2]);
+    assert.deepEqual([leased?.status, leased?.worker_id, leased?.attempt], ['assigned', 'gpu-7', 2]);
     assert.equal((await store.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 5);
     assert.equal((await store.scheduling.countPending()).length, 0);
     await insert('d');
@@ -261,7 +261,7 @@ describe('SchedulingStore', () => {
     const id = await insert('quotes');
     const errorMessage = `"NULL", {a,b}, 'x'; \\ \n -- $1 %s ü`;
     await store.scheduling.project(CLUSTER, 0, 1, [failed(id, 1, { errorMessage, workerId: 'NULL' })]);
-    assert.deepEqual([(await find(id))?.errorMessage, (await find(id))?.workerId], [errorMessage, 'NULL']);
+    assert.deepEqual([(await find(id))?.error_message, (await find(id))?.worker_id], [errorMessage, 'NULL']);
   });
 
   test('store.project skips a task update unless its log index is higher than that of the last update stored for the task', async () => {
@@ -271,10 +271,10 @@ describe('SchedulingStore', () => {
     for (const index of [9, 10]) {
       const rows = [assigned(id, index, { workerId: 'old' })];
       assert.equal(await store.scheduling.project(CLUSTER, 10, 10, rows), true);
-      assert.equal((await find(id))?.workerId, 'new');
+      assert.equal((await find(id))?.worker_id, 'new');
     }
     assert.equal(await store.scheduling.project(CLUSTER, 10, 11, [assigned(id, 11, { workerId: 'newer' })]), true);
-    assert.equal((await find(id))?.workerId, 'newer');
+    assert.equal((await find(id))?.worker_id, 'newer');
   });
 
   test('given several updates for one task, store.project writes the update with the highest log index', async () => {
@@ -282,7 +282,7 @@ describe('SchedulingStore', () => {
     const id = await insert('merged');
     const rows = [assigned(id, 3, { workerId: 'third' }), assigned(id, 5, { workerId: 'fifth' }), assigned(id, 4)];
     await store.scheduling.project(CLUSTER, 0, 5, rows);
-    assert.equal((await find(id))?.workerId, 'fifth');
+    assert.equal((await find(id))?.worker_id, 'fifth');
   });
 
   test("store.project returns false and writes nothing if the caller's cursor (last written log index) is out of date", async () => {
@@ -304,7 +304,7 @@ describe('SchedulingStore', () => {
       ),
     );
     assert.equal(outcomes.filter(Boolean).length, 1);
-    assert.equal((await find(id))?.workerId, `leader-${outcomes.indexOf(true)}`);
+    assert.equal((await find(id))?.worker_id, `leader-${outcomes.indexOf(true)}`);
   });
 
   test('store.project fails with foreign_cluster and writes nothing if the cluster ID or generation is not that of the database', async () => {

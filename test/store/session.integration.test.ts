@@ -31,7 +31,7 @@ async function completeTask(connectionString: string): Promise<void> {
     const stored = await store.tasks.find('alice', task.id);
     assert.equal(stored?.status, 'completed');
     assert.deepEqual(stored.metadata, METADATA);
-    assert.ok(stored.createdAt instanceof Date);
+    assert.ok(stored.created_at instanceof Date);
   } finally {
     await store.close();
   }

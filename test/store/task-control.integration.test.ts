@@ -78,7 +78,7 @@ describe('task cancellation, resubmission and history', () => {
        INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
        SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":2097152,"proofBytes":1048576}' FROM tasks`,
     );
-    const reason = async () => (await store.tasks.find('alice', id))?.waitingReason ?? '';
+    const reason = async () => (await store.tasks.find('alice', id))?.waiting_reason ?? '';
     await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
     assert.match(await reason(), /no coordinator/);
     const status = {
@@ -118,12 +118,13 @@ describe('task cancellation, resubmission and history', () => {
     assert.match(await reason(), /no coordinator/);
     await project(assigned(id, 8));
     assert.equal(await reason(), '');
-    const { workerId = '', circuitDigest } = (await store.tasks.find('alice', id)) ?? {};
+    const row = (await store.tasks.find('alice', id)) ?? assert.fail();
+    const workerId = row.worker_id ?? '';
     for (const [downloadedBytes, expected] of [
       [1024, `worker ${workerId} is downloading the circuit (1 KiB of 4 KiB)`],
       [4096, `worker ${workerId} is loading the circuit (4 KiB)`],
     ] as const) {
-      const preparations = { [`${workerId}/${circuitDigest}`]: { workerId, downloadedBytes, totalBytes: 4096 } };
+      const preparations = { [`${workerId}/${row.circuit_digest}`]: { workerId, downloadedBytes, totalBytes: 4096 } };
       const leader = { role: 'coordinator', name: 'c1', certificates: [], isLeader: true, preparations } as const;
       await store.scheduling.leaderStatus.report(leader, CLUSTER.clusterId);
       assert.equal(await reason(), expected);
@@ -155,9 +156,9 @@ describe('task cancellation, resubmission and history', () => {
     assert.deepEqual(events, [{ log_index: 5 }, { log_index: 6 }]);
     const usage = await execute(connectionString, 'SELECT failed::int, proving_ms::int FROM owner_usage');
     assert.deepEqual(usage, [{ failed: 0, proving_ms: 3_000 }]);
-    assert.equal((await store.tasks.find('alice', taskId))?.provingMs, undefined);
+    assert.equal((await store.tasks.find('alice', taskId))?.proving_seconds, undefined);
     for (let i = 0; i < 2; i++) await project(completed(taskId, 8, { provingMs: 500 }));
-    assert.equal((await store.tasks.find('alice', taskId))?.provingMs, 3_500);
+    assert.equal((await store.tasks.find('alice', taskId))?.proving_seconds, 3.5);
   });
 
   test("requestCancel has no effect on a finished task or on another owner's task", async () => {
@@ -167,7 +168,7 @@ describe('task cancellation, resubmission and history', () => {
     await project(completed(id, 1));
     const late = await store.tasks.requestCancel('alice', id, 'r');
     assert.deepEqual([late?.outcome, late?.task.status], ['finished', 'completed']);
-    assert.equal((await store.tasks.find('alice', id))?.cancelRequestedAt, undefined);
+    assert.equal((await store.tasks.find('alice', id))?.cancel_requested_at, null);
   });
 
   test('when requestCancel races with completion, it returns "requested" if it stored the request and "finished" otherwise', async () => {
@@ -176,7 +177,7 @@ describe('task cancellation, resubmission and history', () => {
       const [result] = await Promise.all([store.tasks.requestCancel('alice', id, 'r'), project(completed(id, i))]);
       const row = await store.tasks.find('alice', id);
       assert.equal(row?.status, 'completed');
-      assert.equal(result?.outcome, row?.cancelRequestedAt === undefined ? 'finished' : 'requested');
+      assert.equal(result?.outcome, row?.cancel_requested_at === null ? 'finished' : 'requested');
     }
   });
 
@@ -195,16 +196,16 @@ describe('task cancellation, resubmission and history', () => {
       for (const result of results) assert.equal(result?.task.id, again.id);
       const earlier = await store.tasks.find('alice', id);
       const copy = await store.tasks.find('alice', again.id);
-      for (const field of ['payload', 'input', 'circuitDigest', 'priority'] as const) {
+      for (const field of ['payload', 'input', 'circuit_digest', 'priority'] as const) {
         assert.deepEqual(copy?.[field], earlier?.[field]);
       }
-      assert.deepEqual([again.status, again.attempt, again.resubmittedFrom], ['pending', 0, id]);
+      assert.deepEqual([again.status, again.attempt, again.resubmitted_from], ['pending', 0, id]);
       assert.equal(earlier?.status, 'failed');
-      assert.deepEqual((await store.tasks.taskHistory(id))?.task.resubmittedAs, [again.id]);
+      assert.deepEqual((await store.tasks.taskHistory(id))?.task.resubmitted_as, [again.id]);
       // If the replacement also fails, the original ID resubmits the replacement.
       await project(failed(again.id, cursor + 1));
       const third = await store.tasks.resubmit('alice', id, 'r');
-      assert.deepEqual([third?.outcome, third?.task.resubmittedFrom], ['created', again.id]);
+      assert.deepEqual([third?.outcome, third?.task.resubmitted_from], ['created', again.id]);
     }
   });
 
@@ -285,7 +286,7 @@ describe('task cancellation, resubmission and history', () => {
       const second = await store.tasks.insert(sampleTask(seed));
       assert.equal(second.created, true);
       const row = await store.tasks.find('alice', second.task.id);
-      assert.deepEqual([row?.status, row?.resubmittedFrom], ['pending', undefined]);
+      assert.deepEqual([row?.status, row?.resubmitted_from], ['pending', null]);
       assert.equal((await store.tasks.insert(sampleTask(seed))).task.id, second.task.id);
     }
   });
@@ -347,7 +348,7 @@ describe('task cancellation, resubmission and history', () => {
       by: 'operator ann',
       requestId: 'r',
     });
-    assert.deepEqual([requested?.outcome, requested?.task.cancelRequestedBy], ['requested', 'operator ann']);
+    assert.deepEqual([requested?.outcome, requested?.task.cancel_requested_by], ['requested', 'operator ann']);
     const outcomes = [];
     const by = { by: 'operator ann', requestId: 'r' };
     for await (const step of store.successors.requeue({ taskId: ids[2] as string }, by))

@@ -90,7 +90,7 @@ describe('task inputs and deletion', () => {
       const other = await openTestStore({ connectionString, encryptionKeys });
       try {
         const row = await other.tasks.find('alice', done);
-        assert.deepEqual([row?.proof, row?.input], [completed(done, 1).proof, undefined]);
+        assert.deepEqual([row?.proof, row?.input], [Buffer.from(completed(done, 1).proof ?? []), undefined]);
         assert.equal((await other.tasks.list('alice', { limit: 5 })).rows.length, 2);
         assert.equal((await other.tasks.taskHistory(lost))?.task.status, 'failed');
         await assert.rejects(other.scheduling.inputs([lost]), { code });

@@ -39,34 +39,22 @@ describe('TaskStore', () => {
     assert.ok(row);
     assert.equal(await store.tasks.find('bob', row.id), undefined);
     assert.equal(await store.tasks.find('alice', 'not a uuid'), undefined);
-    assert.deepEqual(
-      { ...row, id: '', createdAt: undefined },
-      {
-        id: '',
-        createdAt: undefined,
-        owner: 'alice',
-        status: 'pending',
-        circuitId: 'merkle-8',
-        circuitDigest: 'ab'.repeat(32),
-        payload: task.payload,
-        input: task.input,
-        priority: 9,
-        attempt: 0,
-        workerId: undefined,
-        proof: undefined,
-        publicSignals: undefined,
-        errorCode: undefined,
-        errorMessage: undefined,
-        requestId: 'request-found',
-        startedAt: undefined,
-        completedAt: undefined,
-        cancelRequestedAt: undefined,
-        cancelRequestedBy: undefined,
-        resubmittedFrom: undefined,
-      },
-    );
+    const present = Object.entries(row).filter(([name, value]) => name !== 'ciphertext' && (value ?? null) !== null);
+    assert.deepEqual(Object.fromEntries(present), {
+      id: submitted.id,
+      created_at: row.created_at,
+      owner: 'alice',
+      status: 'pending',
+      circuit_id: 'merkle-8',
+      circuit_digest: 'ab'.repeat(32),
+      payload: task.payload,
+      input: task.input,
+      priority: 9,
+      attempt: 0,
+      request_id: 'request-found',
+    });
     // Allow one extra millisecond, because PostgreSQL rounds to the nearest millisecond while `Date.now()` truncates.
-    assert.ok(row.createdAt.getTime() >= startMs && row.createdAt.getTime() <= Date.now() + 1);
+    assert.ok(row.created_at.getTime() >= startMs && row.created_at.getTime() <= Date.now() + 1);
   });
 
   test('fifty concurrent identical requests create one task', async () => {

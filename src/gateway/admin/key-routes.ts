@@ -30,9 +30,9 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
         throw new ZkraftError('forbidden', message, { field: 'scopes' });
       }
       const { key, hash } = newApiKey();
-      const expiry = lifetime === undefined ? {} : { expiresInMs: parseDurationMs(lifetime, 'expires_in') };
+      const expiresInMs = lifetime === undefined ? undefined : parseDurationMs(lifetime, 'expires_in');
       const isNewOwner = await keys.isNewOwner(name);
-      const row = await keys.create({ name, hash, scopes, ...expiry }, actorOf(request));
+      const row = await keys.create({ name, hash, scopes, expiresInMs }, actorOf(request));
       request.log.info({ key_id: row.id, owner: name, scopes }, 'API key created');
       reply.code(201);
       return successBody(request, { key, new_owner: isNewOwner, ...apiKeyJson(row) });
@@ -55,9 +55,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
     async (request) => {
       const limit = Number(request.query.limit);
       const rows = await keys.list(request.query.cursor, limit);
-      const last = rows[limit - 1];
-      const page = { keys: rows.map(apiKeyJson), ...(last && { next_cursor: last.id }) };
-      return successBody(request, page);
+      return successBody(request, { keys: rows.map(apiKeyJson), next_cursor: rows[limit - 1]?.id });
     },
   );
 

@@ -135,14 +135,14 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
       at: new Date(atMs).toISOString(),
       kind,
       attempt,
-      ...(workerId !== null && { worker_id: workerId }),
-      ...(message !== null && { error: message }),
-      ...(code !== null && { code }),
+      worker_id: workerId ?? undefined,
+      error: message ?? undefined,
+      code: code ?? undefined,
     }));
     return successBody(request, {
       task_id: history.task.id,
-      events: [{ at: history.task.createdAt.toISOString(), kind: 'submitted', attempt: 0 }, ...events],
-      resubmitted_as: [...(history.task.resubmittedAs ?? [])],
+      events: [{ at: history.task.created_at.toISOString(), kind: 'submitted', attempt: 0 }, ...events],
+      resubmitted_as: history.task.resubmitted_as ?? [],
     });
   });
 }

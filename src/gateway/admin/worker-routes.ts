@@ -16,6 +16,7 @@ import {
 } from '../../common/index.ts';
 import type { WorkerRequestStore } from '../../store/index.ts';
 import { actorOf } from '../circuits/routes.ts';
+import { cursorAfter } from '../cursors.ts';
 
 const TTL_MS_MAX = 365 * 86_400_000;
 const tags = ['workers'];
@@ -59,9 +60,8 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
         limit: limit + 1,
         ...(ended && { hasEnded: ended === 'true' }),
       });
-      const workers = found.slice(0, limit);
-      const last = found.length > limit && workers.at(-1);
-      return successBody(request, { workers, ...(last && { next_cursor: last.worker_id }) });
+      const next_cursor = cursorAfter(found, limit, ({ worker_id }) => worker_id);
+      return successBody(request, { workers: found.slice(0, limit), next_cursor });
     },
   );
 

@@ -143,8 +143,8 @@ export class Circuits {
   }
 
   /** Returns the version that an existing task or batch pinned. */
-  async pinnedBy(task: Pick<TaskRow, 'owner' | 'circuitId' | 'circuitDigest'>): Promise<PinnedCircuit | undefined> {
-    const { owner, circuitId, circuitDigest: digest } = task;
+  async pinnedBy(task: Pick<TaskRow, 'owner' | 'circuit_id' | 'circuit_digest'>): Promise<PinnedCircuit | undefined> {
+    const { owner, circuit_id: circuitId, circuit_digest: digest } = task;
     const cached = this.#manifests.get(digest);
     if (cached) return cached;
     const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, digest);

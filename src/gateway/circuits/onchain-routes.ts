@@ -94,8 +94,8 @@ export function addOnChainRoutes(
       const args = calldataToJson(toCalldata(proof, signals));
       return successBody(request, {
         task_id: id,
-        circuit_id: task.circuitId,
-        circuit_version: task.circuitDigest,
+        circuit_id: task.circuit_id,
+        circuit_version: task.circuit_digest,
         arguments: args,
         calldata: formatCalldata(args),
       });

@@ -10,6 +10,7 @@ import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.t
 import { domainSizeOf, encodeManifest, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';
 import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { listInputs } from '../../tasks/index.ts';
+import { cursorAfter } from '../cursors.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
 import { setupHeaders } from './onchain-routes.ts';
 
@@ -47,10 +48,9 @@ function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
       const found = await store.listDefaults(request.owner, request.query.cursor, limit + 1);
       const page = found.slice(0, limit);
       const versions = await store.listVersions(page);
-      const last = page.at(-1);
       return successBody(request, {
         circuits: page.map((circuit) => describeCircuit(circuit, versions)),
-        ...(last && found.length > limit && { next_cursor: last.circuitId }),
+        next_cursor: cursorAfter(found, limit, ({ circuitId }) => circuitId),
       });
     },
   );

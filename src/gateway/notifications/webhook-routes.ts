@@ -14,6 +14,7 @@ import * as schemas from '../../api/webhooks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { addressMatcher, ZkraftError } from '../../common/index.ts';
 import type { DeliveryRow, WebhookRow, WebhookSettings, WebhookStore } from '../../store/index.ts';
+import { cursorAfter } from '../cursors.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };
@@ -204,12 +205,11 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     async (request) => {
       const { status, cursor } = request.query;
       const limit = Number(request.query.limit);
-      const query = { ...(status && { status }), before: cursor, limit: limit + 1 };
+      const query = { status, before: cursor, limit: limit + 1 };
       const rows = await webhooks.deliveries(request.owner, request.params.id, query);
-      const last = rows.length > limit ? rows[limit - 1] : undefined;
       return successBody(request, {
         deliveries: rows.slice(0, limit).map(describeDelivery),
-        ...(last && { next_cursor: last.id }),
+        next_cursor: cursorAfter(rows, limit, ({ id }) => id),
       });
     },
   );
@@ -323,7 +323,7 @@ const describeWebhook = ({ previousSecret, ...row }: WebhookRow) => ({
   event_types: [...row.eventTypes],
   description: row.description,
   enabled: row.enabled,
-  ...(previousSecret && { previous_secret_expires_at: new Date(previousSecret.expiresAtMs).toISOString() }),
+  previous_secret_expires_at: previousSecret && new Date(previousSecret.expiresAtMs).toISOString(),
   created_at: row.createdAt.toISOString(),
 });
 

@@ -5,7 +5,7 @@ import { submissionsQuery, submissionsResponse } from '../../api/monitoring.ts';
 import * as schemas from '../../api/tasks.ts';
 import type { Static } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { isLowerCaseUuid, isUuid, ZkraftError } from '../../common/index.ts';
+import { isUuid, ZkraftError } from '../../common/index.ts';
 import type {
   ListQuery,
   MonitoringStore,
@@ -16,9 +16,10 @@ import type {
   TreeStore,
 } from '../../store/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
+import { readCursor, writeCursor } from '../cursors.ts';
 import { readTimeRange } from '../time-range.ts';
 import { collectMetadata } from './metadata.ts';
-import { accountOf, failureOf, linkOf, progressOf, type Reader, resultOf, statementOf } from './response.ts';
+import { accountOf, linkOf, type Reader, resultOf, summaryOf } from './response.ts';
 
 interface ListDependencies {
   readonly tasks: TaskStore;
@@ -59,7 +60,7 @@ export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
       const summary = summarize(row, request);
       tasks.push(withResults ? Object.assign(summary, await describeResult(row, deps)) : summary);
     }
-    return successBody(request, { tasks, ...(next && { next_cursor: writeCursor(next) }) });
+    return successBody(request, { tasks, next_cursor: next && writeCursor(next) });
   });
 
   const submissionsSchema = {
@@ -77,7 +78,7 @@ export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
     });
     return successBody(request, {
       submissions: rows.map((row) => describeSubmission(row, request)),
-      ...(next && { next_cursor: writeCursor(next) }),
+      next_cursor: next && writeCursor(next),
     });
   });
 }
@@ -114,33 +115,10 @@ async function readTree(tree: string, hasRange: boolean, owner: string, trees: L
   });
 }
 
-export function writeCursor({ createdAt, id }: { createdAt: Date; id: string }): string {
-  return Buffer.from(`${createdAt.getTime()} ${id}`).toString('base64url');
-}
-
-export function readCursor(cursor: string): { createdAt: Date; id: string } {
-  const [, ms, id = ''] = /^(\d{1,15}) (.+)$/.exec(Buffer.from(cursor, 'base64url').toString('latin1')) ?? [];
-  if (!isLowerCaseUuid(id)) {
-    throw new ZkraftError('invalid_request', 'cursor is invalid', {
-      field: 'cursor',
-      remedy: 'use a next_cursor value from this route, or omit the cursor',
-    });
-  }
-  return { createdAt: new Date(Number(ms)), id };
-}
-
-function summarize(row: TaskSummary, reader: Reader): schemas.TaskSummaryJson {
-  return {
-    task_id: row.id,
-    status: row.status,
-    ...statementOf(row, reader),
-    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
-    priority: row.priority,
-    ...(row.metadata && { metadata: row.metadata }),
-    ...failureOf(row),
-    ...progressOf(row),
-  };
-}
+const summarize = (row: TaskSummary, reader: Reader): schemas.TaskSummaryJson => ({
+  priority: row.priority,
+  ...summaryOf(row, reader),
+});
 
 /** Returns the fields that `include=result` adds. */
 async function describeResult(row: TaskRow, { circuits }: ListDependencies) {

@@ -5,7 +5,7 @@ import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, setupStatusOf, unpackElements, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/internal.ts';
-import type { BatchRow, ItemResult, TaskRow, TaskSummary } from '../../store/index.ts';
+import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
 
@@ -24,7 +24,7 @@ export function treeOf({ trees }: Pick<TaskRow, 'trees'>) {
 
 /** Returns whether a task was submitted with `paths`, or with a key of a sparse tree. */
 export const hasPaths = ({ payload, trees }: Pick<TaskRow, 'payload' | 'trees'>): boolean =>
-  payload.kind === 'circuit' && trees !== undefined;
+  payload.kind === 'circuit' && trees !== null;
 
 /** The request for which a task is described. */
 export type Reader = Pick<FastifyRequest, 'id' | 'mayReadLeaves'>;
@@ -34,13 +34,13 @@ export type Reader = Pick<FastifyRequest, 'id' | 'mayReadLeaves'>;
  * a response. That part, the leaf index, shows which member made an anonymous proof, so it needs the `leaves` scope.
  */
 export function statementOf(
-  row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>,
+  row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuit_id' | 'circuit_digest'>,
   reader: Reader,
 ) {
-  const builtIn = row.payload.kind === 'circuit' ? builtInCircuit(row.circuitId) : undefined;
+  const builtIn = row.payload.kind === 'circuit' ? builtInCircuit(row.circuit_id) : undefined;
   return {
-    circuit_id: row.circuitId,
-    circuit_version: row.circuitDigest,
+    circuit_id: row.circuit_id,
+    circuit_version: row.circuit_digest,
     ...kindOf(row.payload).describe(row.payload, reader.mayReadLeaves ? row.input : undefined),
     ...(builtIn && { circuit_type: builtIn.type, ...treeOf(row) }),
     // The roots are omitted, because the root of a small tree discloses its leaves.
@@ -51,49 +51,55 @@ export function statementOf(
 }
 
 /** Returns the response fields that describe why a task failed. */
-export const failureOf = (row: Pick<TaskRow, 'errorMessage' | 'errorCode' | 'fault'>) => ({
-  ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
-  ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
-  ...(row.fault === undefined ? {} : { fault: row.fault }),
+export const failureOf = (row: Pick<TaskRow, 'error_message' | 'error_code' | 'fault'>) => ({
+  error: row.error_message ?? undefined,
+  code: row.error_code ?? undefined,
+  fault: row.fault,
 });
 
-/** Returns the response fields for a task's attempt, worker, times and successors. */
-export const progressOf = (row: TaskSummary) => ({
+/** Returns the response fields that a task and a batch have in common, besides their statement. */
+const progressOf = (row: TaskSummary | BatchRow) => ({
+  task_id: row.id,
+  status: row.status,
   attempt: row.attempt,
-  ...(row.workerId === undefined ? {} : { worker_id: row.workerId }),
-  created_at: row.createdAt.toISOString(),
-  ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
-  ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
-  ...(row.resubmittedAs && { resubmitted_as: [...row.resubmittedAs] }),
+  created_at: row.created_at.toISOString(),
+  started_at: row.started_at?.toISOString(),
+  completed_at: row.completed_at?.toISOString(),
+  metadata: row.metadata ?? undefined,
 });
 
-/** Returns the response fields for the time and cost of a task or batch, and for the request that submitted it. */
-export const accountOf = (row: Pick<TaskRow, 'timingsMs' | 'provingMs' | 'requestId' | 'traceId'>) => ({
-  ...(row.timingsMs && { timings_ms: row.timingsMs }),
-  ...(row.provingMs !== undefined && { proving_seconds: row.provingMs / 1_000 }),
-  submission_request_id: row.requestId,
-  ...(row.traceId !== undefined && { trace_id: row.traceId }),
+/** Returns the response fields that a task has both in a list and in its status. */
+export const summaryOf = (row: TaskSummary, reader: Reader) => ({
+  batch_id: row.batch_id ?? undefined,
+  position: row.position ?? undefined,
+  worker_id: row.worker_id ?? undefined,
+  resubmitted_as: row.resubmitted_as ?? undefined,
+  ...progressOf(row),
+  ...statementOf(row, reader),
+  ...failureOf(row),
+});
+
+/** Returns the response fields for the cost of a task or batch, and for the request that submitted it. */
+export const accountOf = (row: TaskRow | BatchRow) => ({
+  timings_ms: 'timings_ms' in row ? row.timings_ms : undefined,
+  proving_seconds: row.proving_seconds,
+  submission_request_id: row.request_id,
+  trace_id: row.trace_id,
 });
 
 /** Builds a task's status response. `circuit` is the version that the task pinned. */
 export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, reader: Reader): TaskResponse {
   return {
     success: true,
-    task_id: row.id,
-    status: row.status,
-    ...(row.status === 'completed' ? resultOf(row, circuit) : {}),
-    ...statementOf(row, reader),
+    waiting_reason: row.waiting_reason,
+    cancel_requested_at: row.cancel_requested_at?.toISOString(),
+    resubmitted_from: row.resubmitted_from ?? undefined,
+    request_id: reader.id,
+    ...summaryOf(row, reader),
+    ...(row.status === 'completed' && resultOf(row, circuit)),
     ...linkOf(row),
     ...keysOf(circuit),
-    ...failureOf(row),
-    ...(row.waitingReason === undefined ? {} : { waiting_reason: row.waitingReason }),
-    ...progressOf(row),
     ...accountOf(row),
-    ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
-    ...(row.resubmittedFrom === undefined ? {} : { resubmitted_from: row.resubmittedFrom }),
-    ...(row.metadata && { metadata: row.metadata }),
-    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
-    request_id: reader.id,
   };
 }
 
@@ -105,33 +111,21 @@ export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined,
   const { external_hash: _firstItemOnly, ...shared } = statementOf(row, reader);
   return {
     success: true,
-    task_id: row.id,
-    status: row.status,
+    error: failure && `no proof for the item at position ${failure.position}: ${failure.message}`,
+    code: failure?.code,
+    fault: row.fault,
+    waiting_reason: row.waiting_reason,
+    cancel_requested_at: row.cancel_requested_at?.toISOString(),
+    size: row.size,
+    counts: row.counts,
+    proofs_per_second: estimate?.proofsPerSecond,
+    estimated_completion_at: estimate?.completionAt.toISOString(),
+    request_id: reader.id,
+    ...progressOf(row),
     ...shared,
     // The links of a chain can have different keys.
-    ...(row.fromVersion === undefined ? keysOf(circuit) : { from_version: row.fromVersion }),
-    ...(failure === undefined
-      ? {}
-      : {
-          error: `no proof for the item at position ${failure.position}: ${failure.message}`,
-          code: failure.code,
-        }),
-    ...(row.fault === undefined ? {} : { fault: row.fault }),
-    ...(row.waitingReason === undefined ? {} : { waiting_reason: row.waitingReason }),
-    attempt: row.attempt,
-    created_at: row.createdAt.toISOString(),
-    ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
-    ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
-    ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
-    ...(row.metadata && { metadata: row.metadata }),
+    ...(row.from_version === undefined ? keysOf(circuit) : { from_version: row.from_version }),
     ...accountOf(row),
-    size: row.size,
-    counts: { ...row.counts },
-    ...(estimate && {
-      proofs_per_second: estimate.proofsPerSecond,
-      estimated_completion_at: estimate.completionAt.toISOString(),
-    }),
-    request_id: reader.id,
   };
 }
 
@@ -147,18 +141,18 @@ function keysOf(
 }
 
 /** Returns the published data of a link of a transition chain and, once the link is proved, its calldata. */
-export function linkOf({ link, proof }: ItemResult): Pick<TaskResponse, 'link' | 'calldata'> {
-  if (link === undefined) return {};
+export function linkOf({ link, proof }: Pick<TaskRow, 'link' | 'proof'>): Pick<TaskResponse, 'link' | 'calldata'> {
+  if (link === null) return {};
   return { link, ...(proof && { calldata: transitionCalldata(link, decodeProofUnchecked(proof)) }) };
 }
 
 /** Returns the proof and public signals of a completed task. `circuit`, the task's version, names the signals. */
 export function resultOf(
-  row: ItemResult,
+  row: Pick<TaskRow, 'proof' | 'public_signals'>,
   circuit?: PinnedCircuit,
 ): Pick<TaskResponse, 'proof' | 'public_signals' | 'named_public_signals'> {
-  invariant(row.proof && row.publicSignals, 'a completed task must have a proof and public signals');
-  const values = unpackElements(row.publicSignals, 'public_signals').map(String);
+  invariant(row.proof && row.public_signals, 'a completed task must have a proof and public signals');
+  const values = unpackElements(row.public_signals, 'public_signals').map(String);
   const names = circuit?.manifest.publicSignals;
   return {
     // The coordinator has verified the proof, so decode it without the elliptic curve subgroup check, which would block

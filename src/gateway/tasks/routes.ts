@@ -244,18 +244,18 @@ async function accept(
   const options = {
     priority: request.body.priority ?? 0,
     fresh: request.body.fresh ?? false,
-    ...(metadata && { metadata }),
+    metadata,
     owner: request.owner,
     requestId: request.id,
     traceparent: traceparentOf(request),
-    ...(request.keyId === undefined ? {} : { keyId: request.keyId }),
+    keyId: request.keyId,
     ...(key === undefined ? {} : { idempotencyKey: key, requestHash: await hash() }),
   };
   const { row, created } = await submit(parsed, options, deps, request.admission);
   const fields = {
     task_id: row.id,
     trace_id: traceIdOf(options.traceparent),
-    circuit_id: row.circuitId,
+    circuit_id: row.circuit_id,
     created,
     owner: row.owner,
   };
@@ -368,7 +368,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         task_id: id,
         size: page.size,
         results,
-        ...(lastPosition >= page.size - 1 ? {} : { next_after: lastPosition }),
+        next_after: lastPosition < page.size - 1 ? lastPosition : undefined,
       });
     },
   );
@@ -377,8 +377,8 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
 /** Returns the first items that together have at most `RESULTS_VALUES_MAX` values. */
 function withinValueLimit(items: readonly ItemResult[]): readonly ItemResult[] {
   let values = 0;
-  for (const [i, { link, publicSignals }] of items.entries()) {
-    values += link?.type === 'append' ? link.leaves.length : (publicSignals?.length ?? 0) / ELEMENT_BYTES;
+  for (const [i, { link, public_signals: signals }] of items.entries()) {
+    values += link?.type === 'append' ? link.leaves.length : (signals?.length ?? 0) / ELEMENT_BYTES;
     if (values > RESULTS_VALUES_MAX) return items.slice(0, i);
   }
   return items;
@@ -390,11 +390,11 @@ function describeBatchItem(
   reader: Reader,
 ): schemas.BatchResultJson {
   return {
-    position: row.batchItem?.position ?? 0,
+    position: row.position,
     ...statementOf(row, reader),
     task_id: row.id,
     status: row.status,
-    ...(row.status === 'completed' ? resultOf(row, circuit) : {}),
+    ...(row.status === 'completed' && resultOf(row, circuit)),
     ...linkOf(row),
     ...failureOf(row),
   };
@@ -451,7 +451,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         return sendStatusConflict(reply, error, task);
       }
       request.log.info(
-        { task_id: task.id, trace_id: task.traceId, owner: task.owner, created: outcome === 'requested' },
+        { task_id: task.id, trace_id: task.trace_id, owner: task.owner, created: outcome === 'requested' },
         'cancellation requested',
       );
       return reply.code(outcome === 'requested' ? 202 : 200).send(
@@ -510,7 +510,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         admit: async (original, bytes) => {
           // The proof can publish leaves that the cancellation or the failure has kept private.
           if (hasPaths(original)) request.requireScope('leaves');
-          await circuits.forTask(original.owner, original.circuitId, original.circuitDigest);
+          await circuits.forTask(original.owner, original.circuit_id, original.circuit_digest);
           await request.admission.reserveQuota(1, bytes);
         },
       });
@@ -529,7 +529,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
       const created = outcome === 'created';
       if (created) request.admission.keepQuota();
       request.log.info(
-        { task_id: task.id, trace_id: task.traceId, resubmitted_from: id, created, owner: task.owner },
+        { task_id: task.id, trace_id: task.trace_id, resubmitted_from: id, created, owner: task.owner },
         'task resubmitted',
       );
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${task.id}`);
@@ -572,9 +572,9 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
       const { owner } = request;
       const id = request.params.id.toLowerCase();
       const task = await tasks.find(owner, id);
-      if (task?.batchItem !== undefined) {
+      if (task?.batch_id) {
         const message = 'an item of a batch cannot be deleted separately';
-        const remedy = `delete the whole batch, ${task.batchItem.batchId}`;
+        const remedy = `delete the whole batch, ${task.batch_id}`;
         throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
       }
       const row = task ?? (await batches.findBatch(owner, id));
@@ -586,7 +586,7 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
       }
       const isDeleted = await tasks.deleteFinished(owner, id, request.id, request.keyId);
       if (!isDeleted) throw taskNotFound();
-      request.log.info({ task_id: id, trace_id: row.traceId, owner }, 'task deleted');
+      request.log.info({ task_id: id, trace_id: row.trace_id, owner }, 'task deleted');
       return reply.send(successBody(request, { task_id: id }));
     },
   );

@@ -29,15 +29,14 @@ import {
   type ChangeOptions,
   type ChangeRequest,
   changeCount,
-  type ListedTree,
   type StoredTree,
   TAGS_MAX,
   type TreeCaller,
   type TreeStore,
 } from '../../store/index.ts';
+import { cursorAfter, readCursor, writeCursor } from '../cursors.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
-import { readCursor, writeCursor } from '../tasks/list-routes.ts';
 import { readMember } from '../tasks/references.ts';
 import { checkIdempotencyKey } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
@@ -597,7 +596,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       const rows = await trees.list(request.owner, limit + 1, cursor === undefined ? undefined : readCursor(cursor));
       return successBody(request, {
         trees: rows.slice(0, limit).map((tree) => describeTree(request, tree)),
-        ...(rows.length > limit && { next_cursor: writeCursor(rows[limit - 1] as ListedTree) }),
+        next_cursor: cursorAfter(rows, limit, ({ createdAt, id }) => writeCursor({ created_at: createdAt, id })),
       });
     },
   );
@@ -643,7 +642,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       const rows = await trees.versions(request.owner, request.params.id, limit + 1, numberOf(request.query.cursor));
       return successBody(request, {
         versions: rows.slice(0, limit).map((version) => describeVersion(request, version)),
-        ...(rows.length > limit && { next_cursor: String(rows[limit - 1]?.version) }),
+        next_cursor: cursorAfter(rows, limit, ({ version }) => String(version)),
       });
     },
   );

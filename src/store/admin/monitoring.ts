@@ -14,15 +14,7 @@ import { onlyRow, param, raw, type Sql, sql } from '../sql.ts';
 import { isOwnedBy } from '../tasks/control.ts';
 import { type InputColumns, SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { type PageBounds, type PageQuery, pageBounds, pageOf, pageWith } from '../tasks/lists.ts';
-import {
-  SUCCESSORS_COLUMN,
-  SUMMARY_COLUMNS,
-  type SuccessorsColumn,
-  type SummaryColumns,
-  type TaskSummary,
-  taskSummaryOf,
-  withSuccessors,
-} from '../tasks/rows.ts';
+import { faultOf, SUCCESSORS_COLUMN, SUMMARY_COLUMNS, type SummaryColumns, type TaskSummary } from '../tasks/rows.ts';
 import { isInRange, type ListPage, type ListQuery, matches, readPage } from '../tasks/search.ts';
 import { capacityKey, HAS_LEADER, hasDedicatedWorkers } from '../tasks/waiting-reasons.ts';
 import { histogramOf, percentilesOf } from './latency-histogram.ts';
@@ -201,7 +193,7 @@ interface BatchJson extends NonNullable<SubmissionRow['progress']> {
   created_at: string;
   ended_at: string | null;
 }
-type SubmissionColumns = SummaryColumns & SuccessorsColumn & InputColumns & { batch: BatchJson | null };
+type SubmissionColumns = SummaryColumns & InputColumns & { batch: BatchJson | null };
 
 const statusesOf = ({ status }: SubmissionQuery): Sql =>
   param(`{${status ? STORED_STATUSES[status] : Object.values(STORED_STATUSES)}}`);
@@ -439,17 +431,25 @@ export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'sampleQueue' 
 
 /** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
 function submissionOf(row: SubmissionColumns): SubmissionRow {
-  if (row.batch === null) return withSuccessors(taskSummaryOf(row), row);
+  if (row.batch === null) return { fault: faultOf(row), ...row };
   const { id, size, completed, failed, cancelled, status, created_at, ended_at } = row.batch;
   // Items are scheduled in request order, so the first item shows whether the batch has started.
   const hasStarted = row.attempt > 0 || completed + failed + cancelled > 0;
-  const itemFields = { batch_id: null, worker_id: null, error_code: null, error_message: null, failures: null };
   return {
-    ...taskSummaryOf({ ...row, ...itemFields }),
+    ...row,
     id,
     status: status === 'open' ? (hasStarted ? 'in_progress' : 'pending') : status,
-    createdAt: new Date(created_at),
-    completedAt: ended_at === null ? undefined : new Date(ended_at),
+    created_at: new Date(created_at),
+    completed_at: ended_at === null ? null : new Date(ended_at),
     progress: { size, completed, failed, cancelled },
+    // These fields describe only the item.
+    batch_id: null,
+    position: null,
+    worker_id: null,
+    error_code: null,
+    error_message: null,
+    failures: null,
+    fault: undefined,
+    resubmitted_as: null,
   };
 }

@@ -38,17 +38,17 @@ export interface BatchActivity {
 /** At most one of the fields is set. A batch whose first items are being proved has neither. */
 export interface BatchProgress {
   readonly estimate?: { readonly proofsPerSecond: number; readonly completionAt: Date };
-  readonly waitingReason?: string;
+  readonly waiting_reason?: string;
 }
 
 export function batchProgress(activity: BatchActivity): BatchProgress {
   const { proofs, remaining, isProving, wait, lastProofAtMs, nowMs } = activity;
-  if (wait?.needsAction) return { waitingReason: wait.reason };
+  if (wait?.needsAction) return { waiting_reason: wait.reason };
   const slowestMs = proofs.reduce((ms, { startMs, endMs }) => Math.max(ms, endMs - startMs), 0);
   const silenceMsMax = PAUSE_MS + (isProving ? OVERDUE_FACTOR * slowestMs : 0);
   // The difference is negative if the database's clock has been set back.
   const isAdvancing = lastProofAtMs !== undefined && Math.abs(nowMs - lastProofAtMs) <= silenceMsMax;
-  if (!isAdvancing) return isProving || wait === undefined ? {} : { waitingReason: wait.reason };
+  if (!isAdvancing) return isProving || wait === undefined ? {} : { waiting_reason: wait.reason };
   const intervalMs = recentIntervalMs(proofs);
   if (intervalMs === undefined) return {};
   const proofsPerSecond = Number((1_000 / intervalMs).toPrecision(3));

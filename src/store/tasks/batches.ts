@@ -18,6 +18,8 @@ import {
   TASK_STATUSES,
   type TaskStatus,
   type TerminalStatus,
+  toHex,
+  traceIdOf,
   ZkraftError,
 } from '../../common/index.ts';
 import type { TaskPayload } from '../../tasks/index.ts';
@@ -40,7 +42,7 @@ import {
   SMALL_INPUT_COLUMN,
   withInputs,
 } from './inputs.ts';
-import { IS_CURRENT_ITEM, lastFaultOf, type TaskColumns, type TaskRow, traceOf } from './rows.ts';
+import { faultOf, HEX_DIGEST_COLUMN, IS_CURRENT_ITEM, secondsOf, type TaskColumns, type TaskRow } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
@@ -59,27 +61,13 @@ export type BatchStatus = 'pending' | 'in_progress' | TerminalStatus;
  * `failed` if any item failed, and `cancelled` otherwise. A successor of an item reopens the batch.
  */
 export interface BatchRow
-  extends Pick<
-      TaskRow,
-      | 'id'
-      | 'owner'
-      | 'circuitId'
-      | 'circuitDigest'
-      | 'trees'
-      | 'metadata'
-      | 'requestId'
-      | 'traceId'
-      | 'provingMs'
-      | 'createdAt'
-      | 'startedAt'
-      | 'completedAt'
-      | 'fault'
-    >,
-    BatchProgress {
+  extends BatchProgress,
+    Pick<TaskRow, 'id' | 'owner' | 'circuit_id' | 'circuit_digest' | 'trees' | 'metadata' | 'request_id' | 'trace_id'>,
+    Pick<TaskRow, 'created_at' | 'started_at' | 'completed_at' | 'cancel_requested_at' | 'proving_seconds' | 'fault'> {
   /** Payload of the first item. */
   readonly payload: TaskPayload;
   /** The tree version at which a transition chain starts. */
-  readonly fromVersion?: number;
+  readonly from_version: number | undefined;
   readonly status: BatchStatus;
   readonly size: number;
   /** Number of items in each status. The counts add up to `size`. */
@@ -88,7 +76,6 @@ export interface BatchRow
   readonly attempt: number;
   /** The first failed item in request order. */
   readonly failure: { readonly position: number; readonly code: string; readonly message: string } | undefined;
-  readonly cancelRequestedAt: Date | undefined;
 }
 
 export interface BatchCancelOutcome {
@@ -104,11 +91,7 @@ export interface ResultsQuery {
 }
 
 /** The statement and the outcome of a finished item. */
-export type ItemResult = Pick<
-  TaskRow,
-  'id' | 'owner' | 'status' | 'circuitId' | 'circuitDigest' | 'payload' | 'input' | 'trees' | 'batchItem'
-> &
-  Pick<TaskRow, 'proof' | 'publicSignals' | 'link' | 'errorCode' | 'errorMessage' | 'fault'>;
+export type ItemResult = ItemColumns & Pick<TaskRow, 'input' | 'fault'>;
 
 export interface ResultsPage {
   /** Finished items in request order, stopping before the first unfinished one. */
@@ -197,12 +180,13 @@ const ITEM_COUNTS = TASK_STATUSES.map((status) =>
 );
 
 interface BatchColumns
-  extends Pick<TaskColumns, 'id' | 'owner' | 'circuit_id' | 'circuit_digest' | 'trees' | 'metadata' | 'request_id'>,
+  extends Pick<TaskColumns, 'id' | 'owner' | 'circuit_id' | 'trees' | 'metadata' | 'request_id'>,
     Pick<TaskColumns, 'attempt' | 'created_at' | 'started_at' | 'cancel_requested_at' | 'traceparent' | 'proving_ms'>,
     Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures'>,
     Record<`count_${TaskStatus}`, number>,
     WaitColumns {
   status: 'open' | TerminalStatus;
+  circuit_digest: Buffer;
   size: number;
   from_version: string | null;
   ended_at: Date | null;
@@ -247,15 +231,16 @@ LEFT JOIN LATERAL (
 ) AS failure ON true
 WHERE id = ${id} AND ${isOwnedBy(owner)}`;
 
-type ResultColumns = InputColumns & { circuit_digest: string; batch_id: string; position: number } & Pick<
-    TaskColumns,
-    'owner' | 'status' | 'circuit_id' | 'payload' | 'trees' | 'proof' | 'public_signals' | 'link'
-  > &
-  Pick<TaskColumns, 'error_code' | 'error_message' | 'failures'>;
+interface ItemColumns
+  extends Pick<TaskColumns, 'id' | 'owner' | 'status' | 'circuit_id' | 'circuit_digest' | 'payload' | 'trees'>,
+    Pick<TaskColumns, 'proof' | 'public_signals' | 'link' | 'error_code' | 'error_message' | 'failures'> {
+  readonly batch_id: string;
+  readonly position: number;
+}
 
 /** Reads up to `limit` items after the position `after`. The first unfinished item is the last row. */
-const results = (id: string, after: Sql, limit: number) => sql<ResultColumns>`
-SELECT id, owner, status, circuit_id, encode(circuit_digest, 'hex') AS circuit_digest, payload, trees, batch_id, position,
+const results = (id: string, after: Sql, limit: number) => sql<ItemColumns & InputColumns>`
+SELECT id, owner, status, circuit_id, ${HEX_DIGEST_COLUMN}, payload, trees, batch_id, position,
   proof, public_signals, link, error_code, error_message, failures, ${SMALL_INPUT_COLUMN}
 FROM (
   SELECT *, sum(coalesce(octet_length(public_signals), 0)) OVER so_far AS page_bytes,
@@ -394,7 +379,7 @@ export class BatchStore {
     // An empty result means that the batch was deleted after its size was read.
     if (rows.length === 0) return undefined;
     const finished = rows.filter((row) => isTerminal(row.status));
-    return { items: await withInputs(this.#keyring, finished, itemResultOf), size };
+    return { items: await withInputs(this.#keyring, finished, (row) => ({ fault: faultOf(row), ...row })), size };
   }
 
   /** Requests cancellation of all unfinished items. */
@@ -405,7 +390,7 @@ export class BatchStore {
   async requestCancel({ id, owner, by, requestId, keyId }: ControlRequest): Promise<BatchCancelOutcome | undefined> {
     const before = await this.findBatch(owner, id);
     if (before === undefined) return undefined;
-    if (before.completedAt !== undefined) return { batch: before, outcome: 'finished' };
+    if (before.completed_at !== null) return { batch: before, outcome: 'finished' };
     const run = this.#database.runner('requesting cancellation of a batch');
     const [requested] = await run(sql`
       WITH requested AS (
@@ -435,7 +420,7 @@ export class BatchStore {
     const batch = (await this.findBatch(owner, id)) ?? before;
     if (requested) return { batch, outcome: 'requested' };
     await this.#database.awaitStandby();
-    return { batch, outcome: batch.cancelRequestedAt === undefined ? 'finished' : 'already_requested' };
+    return { batch, outcome: batch.cancel_requested_at === null ? 'finished' : 'already_requested' };
   }
 }
 
@@ -466,23 +451,6 @@ function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) =>
 const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
 
 const itemId = (id: string, index: number): string => id.slice(0, -4) + (index + 1).toString(16).padStart(4, '0');
-
-const itemResultOf = (row: ResultColumns): ItemResult => ({
-  id: row.id,
-  owner: row.owner,
-  status: row.status,
-  circuitId: row.circuit_id,
-  circuitDigest: row.circuit_digest,
-  payload: row.payload,
-  trees: row.trees ?? undefined,
-  batchItem: { batchId: row.batch_id, position: row.position },
-  proof: row.proof ?? undefined,
-  publicSignals: row.public_signals ?? undefined,
-  link: row.link ?? undefined,
-  errorCode: row.error_code ?? undefined,
-  errorMessage: row.error_message ?? undefined,
-  ...(row.status === 'failed' && lastFaultOf(row)),
-});
 
 /** Decodes pairs of timestamps in PostgreSQL's binary format: microseconds, as big-endian 64-bit integers. */
 function proofTimesOf(bytes: Buffer): ProofTimes[] {
@@ -522,25 +490,25 @@ function batchRowOf(row: BatchColumns): BatchRow {
     status,
     size,
     counts,
-    circuitId: row.circuit_id,
-    circuitDigest: row.circuit_digest.toString('hex'),
+    circuit_id: row.circuit_id,
+    circuit_digest: toHex(row.circuit_digest),
     payload: row.payload,
-    ...(row.trees && { trees: row.trees }),
-    ...(row.metadata && { metadata: row.metadata }),
-    ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
+    trees: row.trees,
+    metadata: row.metadata,
+    from_version: row.from_version === null ? undefined : Number(row.from_version),
     attempt: row.attempt,
-    ...lastFaultOf(row),
-    ...(row.status === 'open' && progressOf(row, counts)),
+    fault: row.failures?.recent.at(-1)?.fault,
     failure:
       row.error_code === null
         ? undefined
         : { position: row.position as number, code: row.error_code, message: row.error_message ?? '' },
-    requestId: row.request_id,
-    ...traceOf(row),
-    ...(row.proving_ms !== null && { provingMs: Number(row.proving_ms) }),
-    createdAt: row.created_at,
-    startedAt: row.started_at ?? undefined,
-    completedAt: row.ended_at ?? undefined,
-    cancelRequestedAt: row.cancel_requested_at ?? undefined,
+    request_id: row.request_id,
+    trace_id: traceIdOf(row.traceparent),
+    proving_seconds: secondsOf(row.proving_ms),
+    created_at: row.created_at,
+    started_at: row.started_at,
+    completed_at: row.ended_at,
+    cancel_requested_at: row.cancel_requested_at,
+    ...(row.status === 'open' && progressOf(row, counts)),
   };
 }

@@ -8,17 +8,8 @@ import { isTerminal, isUuid, type TaskStatus, ZkraftError } from '../../common/i
 import { auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { param, raw, type Sql, sql } from '../sql.ts';
-import { tasksOfPage } from './lists.ts';
-import {
-  SUCCESSORS_COLUMN,
-  type SuccessorsColumn,
-  TASK_COLUMNS,
-  type TaskColumns,
-  type TaskEvent,
-  type TaskRow,
-  taskRowOf,
-  withSuccessors,
-} from './rows.ts';
+import { type ListPosition, tasksOfPage } from './lists.ts';
+import { SUCCESSORS_COLUMN, TASK_COLUMNS, type TaskColumns, type TaskEvent, type TaskRow, taskRowOf } from './rows.ts';
 
 /** Result of a cancellation request. `finished` means that the task was already in a terminal state. */
 export interface CancelOutcome {
@@ -32,7 +23,7 @@ export interface TaskFilter {
   readonly owner?: string;
   readonly requestId?: string;
   /** The last task of the previous page. Only earlier tasks are listed. */
-  readonly before?: { readonly createdAt: Date; readonly id: string };
+  readonly before?: ListPosition;
   readonly limit: number;
 }
 
@@ -92,7 +83,7 @@ export class TaskControl {
         WHERE ${isTask} AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')
         RETURNING ${TASK_COLUMNS}
       ), audited AS (${auditChanged(sql`requested`, { actor: by, requestId, keyId }, 'task.cancel')})
-      SELECT true AS requested, ${TASK_COLUMNS} FROM requested
+      SELECT true AS requested, * FROM requested
       UNION ALL
       SELECT false AS requested, ${TASK_COLUMNS} FROM tasks WHERE ${isTask} AND NOT EXISTS (SELECT FROM requested)`;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
@@ -101,7 +92,7 @@ export class TaskControl {
       const task = taskRowOf(row);
       if (row.requested) return { task, outcome: 'requested' };
       if (isTerminal(task.status)) return { task, outcome: 'finished' };
-      if (task.cancelRequestedAt === undefined) continue;
+      if (task.cancel_requested_at === null) continue;
       await this.#database.awaitStandby();
       return { task, outcome: 'already_requested' };
     }
@@ -129,20 +120,20 @@ export class TaskControl {
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > LIST_MAX) {
       throw new ZkraftError('invalid_request', `limit is ${limit}; it must be 1 to ${LIST_MAX}`, { field: 'limit' });
     }
-    const wanted = { status: param(status), requestId: param(requestId), before: param(before?.createdAt) };
+    const wanted = { status: param(status), requestId: param(requestId), before: param(before?.created_at) };
     // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the tasks by their request.
     const source =
       requestId === undefined
         ? tasksOfPage({ owner, status, after: before, limit })
         : sql`(SELECT * FROM tasks WHERE request_id = ${wanted.requestId} OFFSET 0) AS tasks`;
-    const list = sql<TaskColumns & SuccessorsColumn>`
+    const list = sql<TaskColumns>`
       SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN} FROM ${source}
       WHERE (${wanted.status}::text IS NULL OR status = ${wanted.status}) AND ${isOwnedBy(owner)}
         AND (${wanted.requestId}::text IS NULL OR request_id = ${wanted.requestId})
         AND (${wanted.before}::timestamptz IS NULL OR (created_at, id) < (${wanted.before}, ${before?.id}::uuid))
       ORDER BY created_at DESC, id DESC LIMIT ${limit}`;
     const rows = await this.#database.query('listing tasks', list);
-    return rows.map((row) => withSuccessors(taskRowOf(row), row));
+    return rows.map(taskRowOf);
   }
 
   async taskHistory(id: string): Promise<TaskHistory | undefined> {
@@ -150,7 +141,7 @@ export class TaskControl {
     const operation = 'reading the event history of a task';
     const [row] = await this.#database.query(
       operation,
-      sql<TaskColumns & SuccessorsColumn & { cancel_request_id: string | null }>`
+      sql<TaskColumns & { cancel_request_id: string | null }>`
       SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, cancel_request_id FROM tasks WHERE id = ${id}`,
     );
     if (!row) return undefined;
@@ -161,7 +152,7 @@ export class TaskControl {
       WHERE task_id = ${id} ORDER BY generation, log_index, kind LIMIT ${raw(EVENTS_MAX)}`,
     );
     return {
-      task: withSuccessors(taskRowOf(row), row),
+      task: taskRowOf(row),
       cancelRequestId: row.cancel_request_id ?? undefined,
       events: events.map(eventOf),
     };

@@ -6,7 +6,7 @@ import { param, type Sql, sql } from '../sql.ts';
 
 /** A position in a list that is ordered by creation time and ID. */
 export interface ListPosition {
-  readonly createdAt: Date;
+  readonly created_at: Date;
   readonly id: string;
 }
 
@@ -24,7 +24,7 @@ export interface PageQuery {
 export type PageBounds = Readonly<Record<'time' | 'id' | 'limit' | 'follows' | 'direction', Sql>>;
 
 export const pageBounds = ({ after, isOldestFirst, limit }: PageQuery): PageBounds => ({
-  time: sql`${param(after?.createdAt ?? (isOldestFirst ? '-infinity' : 'infinity'))}::timestamptz`,
+  time: sql`${param(after?.created_at ?? (isOldestFirst ? '-infinity' : 'infinity'))}::timestamptz`,
   id: sql`${param(after?.id ?? LAST_ID)}::uuid`,
   // With a subquery as the limit, the planner never expects to read all rows and sort them.
   limit: sql`(SELECT ${param(limit)}::int)`,

@@ -104,12 +104,12 @@ async function search<Row>(run: Run, list: List<Row>, query: ListQuery): Promise
 
 /** Returns whether `a` comes after `b` in the list. */
 function follows(a: ListPosition, b: ListPosition, { isOldestFirst }: PageQuery): boolean {
-  const order = Number(a.createdAt) - Number(b.createdAt) || Number(a.id > b.id) - Number(a.id < b.id);
+  const order = Number(a.created_at) - Number(b.created_at) || Number(a.id > b.id) - Number(a.id < b.id);
   return isOldestFirst ? order > 0 : order < 0;
 }
 
 /** Returns the position just before the entries that were created at `time`, in the order of time. */
-const positionAt = (time: Date | undefined): ListPosition | undefined => time && { createdAt: time, id: FIRST_ID };
+const positionAt = (time: Date | undefined): ListPosition | undefined => time && { created_at: time, id: FIRST_ID };
 
 /** Returns the cursor or the start of the time range, whichever comes later in the list. */
 function startOf(query: ListQuery): ListPosition | undefined {
@@ -154,9 +154,9 @@ async function rarestCandidates(run: Run, list: List<unknown>, query: ListQuery)
     const candidates = sql<{ ids: string[]; last_time: Date | null }>`
       SELECT coalesce(array_agg(id ${order}), '{}')::text[] AS ids, (array_agg(created_at ${order}))[count(*)] AS last_time
       FROM (SELECT id, created_at FROM (${source}) AS source ${order} LIMIT ${bounds.limit}) AS candidates`;
-    const { ids, last_time: createdAt } = onlyRow(await run(candidates));
+    const { ids, last_time } = onlyRow(await run(candidates));
     const id = ids[query.limit - 1];
-    const next = id && createdAt && { createdAt, id };
+    const next = id && last_time && { created_at: last_time, id };
     if (!next || (end && follows(next, end, query))) return { rows: ids };
     if (!rarest.next || follows(next, rarest.next, query)) rarest = { rows: ids, next };
   }

@@ -5,7 +5,7 @@
  * an item takes the item's position and reopens its batch. See "Successors" in docs/design/store.md.
  */
 import { randomUUID } from 'node:crypto';
-import { isUuid, toHex, ZkraftError } from '../../common/index.ts';
+import { isUuid, ZkraftError } from '../../common/index.ts';
 import { unnest } from '../arrays.ts';
 import { readinessError } from '../circuits/versions.ts';
 import type { Database } from '../database.ts';
@@ -15,7 +15,7 @@ import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
 import { LAST_ID } from './lists.ts';
-import { IS_REPLACED, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
+import { HEX_DIGEST_COLUMN, IS_REPLACED, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
 
 export interface ResubmitOptions {
   /** ID of the caller's API key, for the audit log. */
@@ -110,7 +110,7 @@ SELECT found.* FROM unnest(${ids}::uuid[]) WITH ORDINALITY AS given (id, number)
 ORDER BY number`;
 
 const INPUT_COLUMNS = sql<InputColumns & Pick<TaskColumns, 'payload'>>`id, payload, ${INPUT_COLUMN}`;
-const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, circuit_digest, input_bytes,
+const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, ${HEX_DIGEST_COLUMN}, input_bytes,
   ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
 interface CandidateColumns extends Pick<TaskColumns, 'id' | 'owner' | 'batch_id' | 'circuit_digest'> {
   input_bytes: number;
@@ -239,7 +239,7 @@ export class TaskSuccessors {
         throw new ZkraftError('invalid_request', message, { field: 'id', remedy: 'submit the original request again' });
       }
       const { successors, errors } = await this.#copyInputs([latest.id]);
-      const error = errors.get(latest.id) ?? (await readinessError(this.#run, latest.circuitDigest));
+      const error = errors.get(latest.id) ?? (await readinessError(this.#run, latest.circuit_digest));
       if (error) throw error;
       const [{ id: newId, ciphertext }] = successors as [Successor];
       await admit?.(latest, row.storage_bytes + ciphertext.length + INPUT_OVERHEAD_BYTES + AUDIT_BYTES);
@@ -312,7 +312,7 @@ export class TaskSuccessors {
     const decided: RequeueOutcome[] = [];
     const eligible: CandidateColumns[] = [];
     for (const row of rows) {
-      const digest = toHex(row.circuit_digest);
+      const digest = row.circuit_digest;
       if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
       const obstacle = row.has_input ? circuitErrors.get(digest) : erased;
       const outcome = row.is_replaced ? 'duplicate' : obstacle;
@@ -381,7 +381,7 @@ function* stepsOf(rows: readonly CandidateColumns[]): Generator<CandidateColumns
 }
 
 const isUnsuccessful = ({ status }: TaskRow): boolean => status === 'failed' || status === 'cancelled';
-const isCancelling = (task: TaskRow): boolean => task.cancelRequestedAt !== undefined && task.status !== 'completed';
+const isCancelling = (task: TaskRow): boolean => task.cancel_requested_at !== null && task.status !== 'completed';
 
 const notFailed = (problem: string): ZkraftError =>
   new ZkraftError('task_not_failed', `${problem}; only a failed or cancelled task can be requeued`);

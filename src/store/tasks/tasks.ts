@@ -34,13 +34,10 @@ import {
   IS_CURRENT_ITEM,
   SUCCESSORS_COLUMN,
   SUMMARY_COLUMNS,
-  type SuccessorsColumn,
-  type SummaryColumns,
   TASK_COLUMNS,
   type TaskColumns,
   type TaskRow,
   taskRowOf,
-  withSuccessors,
 } from './rows.ts';
 import { type ListPage, type ListQuery, lookAhead, matches, readPage } from './search.ts';
 import type { NewTask } from './submission-types.ts';
@@ -59,7 +56,7 @@ export interface TaskListQuery extends ListQuery {
 }
 
 /** The task fields returned on submission. */
-export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuitId' | 'trees'>;
+export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuit_id' | 'trees'>;
 
 export interface InsertOutcome {
   readonly task: SubmittedTask;
@@ -81,14 +78,13 @@ const TRIES_MAX = 8;
 
 const READ_COLUMNS = sql`${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN},
   ${waitingColumn(sql`status = 'pending'`)}, ${PREPARATION_COLUMN}`;
-type ReadColumns = TaskColumns & SuccessorsColumn & InputColumns & WaitColumns;
+type ReadColumns = TaskColumns & InputColumns & WaitColumns;
 /** Maximum rows per query of the `ReadBatcher`. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;
 
 const OUTCOME_COLUMNS = sql`id, owner, status, circuit_id, trees`;
-type OutcomeColumns = Pick<SummaryColumns, 'id' | 'owner' | 'status' | 'circuit_id' | 'trees'>;
 
-const findSame = (owner: string, contentHash: Buffer) => sql<OutcomeColumns & { is_cancelling: boolean }>`
+const findSame = (owner: string, contentHash: Buffer) => sql<SubmittedTask & { is_cancelling: boolean }>`
 SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
 WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
@@ -113,7 +109,7 @@ function listTasks(owner: string, query: TaskListQuery, ids: readonly string[] |
       : sql`(SELECT * FROM ${tasksOfPage({ ...query, owner })} OFFSET 0) AS tasks`;
     conditions.push(sql`(created_at, id) ${follows} (${time}, ${id})`);
   }
-  return sql<TaskColumns & SuccessorsColumn & InputColumns & { page_bytes: number }>`
+  return sql<TaskColumns & InputColumns & { page_bytes: number }>`
     SELECT ${withResults ? TASK_COLUMNS : COLUMNS_WITHOUT_RESULT}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, page_bytes
     FROM (
       SELECT *, sum(bytes) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING)::int AS page_bytes FROM (
@@ -191,7 +187,7 @@ export class TaskStore {
     let bytesLeft = LIST_BYTES_MAX;
     const read = async (page: PageQuery, ids?: readonly string[]): Promise<ListPage<TaskRow>> => {
       const found = await run(listTasks(owner, { ...query, ...page }, ids, bytesLeft));
-      const rows = await withInputs(this.#keyring, found, (row) => withSuccessors(taskRowOf(row), row));
+      const rows = await withInputs(this.#keyring, found, taskRowOf);
       bytesLeft -= found.at(-1)?.page_bytes ?? 0;
       return { rows, next: rows.length === page.limit || bytesLeft <= 0 ? rows.at(-1) : undefined };
     };
@@ -329,11 +325,10 @@ async function insertOnce(
   insert: () => Promise<boolean>,
   run: Run,
 ): Promise<InsertOutcome> {
-  const { owner, circuitId, trees } = task;
+  const { owner, circuitId, trees = null } = task;
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const isInserted = await insert();
-    if (isInserted)
-      return { task: { id, owner, circuitId, status: 'pending', ...(trees && { trees }) }, created: true };
+    if (isInserted) return { task: { id, owner, status: 'pending', circuit_id: circuitId, trees }, created: true };
     const [same] = await run(findSame(owner, contentHash));
     if (same?.is_cancelling) throw cancellationPending('task');
     if (same) return duplicateOutcome(same);
@@ -345,19 +340,10 @@ async function insertOnce(
   );
 }
 
-function foundTaskOf(row: ReadColumns): TaskRow {
-  const wait = waitOf(row);
-  return Object.assign(withSuccessors(taskRowOf(row), row), wait && { waitingReason: wait.reason });
-}
+const foundTaskOf = (row: ReadColumns): TaskRow => ({ waiting_reason: waitOf(row)?.reason, ...taskRowOf(row) });
 
-const duplicateOutcome = (row: OutcomeColumns): InsertOutcome => ({
-  task: {
-    id: row.id,
-    owner: row.owner,
-    status: row.status,
-    circuitId: row.circuit_id,
-    ...(row.trees && { trees: row.trees }),
-  },
+const duplicateOutcome = ({ id, owner, status, circuit_id, trees }: SubmittedTask): InsertOutcome => ({
+  task: { id, owner, status, circuit_id, trees },
   created: false,
 });
 
@@ -365,7 +351,7 @@ async function insertUnderKey(task: EncryptedTask, claim: KeyClaim, run: Run): P
   const { id } = task;
   const earlierId = await claimKey(claim, run);
   if (earlierId !== undefined) {
-    const [row] = await run(sql<OutcomeColumns>`SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = ${earlierId}`);
+    const [row] = await run(sql<SubmittedTask>`SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = ${earlierId}`);
     if (!row)
       throw new ZkraftError('database_unavailable', 'the task for this idempotency key was just deleted', {
         remedy: 'retry the request',

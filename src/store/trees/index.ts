@@ -43,6 +43,7 @@ import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { Sweep } from '../sweep.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
+import type { ListPosition } from '../tasks/lists.ts';
 import { checkChange, checkComplete, checkResult, checkVersion } from './change-rules.ts';
 import { purgeDeleted } from './cleanup.ts';
 import { checkNoNewDuplicate, checkRestoresNoMember, OpenVersion } from './comparisons.ts';
@@ -451,9 +452,9 @@ export class TreeStore {
   }
 
   /** Lists trees, newest first. */
-  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<ListedTree[]> {
+  list(owner: string, limit: number, after?: ListPosition): Promise<ListedTree[]> {
     return this.#inSnapshot(async (run) => {
-      const afterTime = param(after?.createdAt);
+      const afterTime = param(after?.created_at);
       const rows = await run(sql<TreeVersionColumns>`
         ${selectTrees(owner)} AND (${afterTime}::timestamptz IS NULL OR (t.created_at, t.id) < (${afterTime}, ${after?.id}::uuid))
         ORDER BY t.created_at DESC, t.id DESC LIMIT ${limit}`);

@@ -40,12 +40,12 @@ const ls = defineCommand(
         tasks.map((task) => [
           task.id,
           statusOf(task),
-          task.circuitId,
+          task.circuit_id,
           task.attempt,
           task.owner,
-          task.createdAt.toISOString(),
-          task.workerId,
-          task.errorCode,
+          task.created_at.toISOString(),
+          task.worker_id,
+          task.error_code,
         ]),
       ),
     );
@@ -64,16 +64,16 @@ const show = defineCommand(
       return requireTask((await store.control.taskHistory(id)) ?? (await store.batches.findBatch(undefined, id)), id);
     });
     if ('task' in found) return terminal.result({ success: true, ...historyJson(found) }, historyLines(found));
-    const { id, status, circuitId, owner, counts, failure, estimate, waitingReason } = found;
+    const { id, status, circuit_id, owner, counts, failure, estimate, waiting_reason } = found;
     const lines = facts({
       batch: id,
       status,
-      circuit: circuitId,
+      circuit: circuit_id,
       owner,
       ...counts,
       rate: estimate && `${estimate.proofsPerSecond} proofs/s`,
       'estimated end': estimate?.completionAt.toISOString(),
-      waiting: waitingReason,
+      waiting: waiting_reason,
       'first error': failure?.message,
     });
     terminal.result({ success: true, batch: batchJson(found) }, lines);
@@ -223,12 +223,12 @@ function requireTask<T>(value: T | undefined, id: string): T {
   });
 }
 
-function statusOf({ status, resubmittedAs, cancelRequestedAt, completedAt }: TaskRow): string {
-  if (resubmittedAs?.length) return `${status}, resubmitted`;
-  return cancelRequestedAt !== undefined && completedAt === undefined ? `${status}, cancelling` : status;
+function statusOf({ status, resubmitted_as, cancel_requested_at, completed_at }: TaskRow): string {
+  if (resubmitted_as?.length) return `${status}, resubmitted`;
+  return cancel_requested_at !== null && completed_at === null ? `${status}, cancelling` : status;
 }
 
-const batchJson = ({ id, owner, status, size, counts, estimate, waitingReason }: BatchRow) => ({
+const batchJson = ({ id, owner, status, size, counts, estimate, waiting_reason }: BatchRow) => ({
   batch_id: id,
   owner,
   status,
@@ -236,34 +236,34 @@ const batchJson = ({ id, owner, status, size, counts, estimate, waitingReason }:
   counts,
   proofs_per_second: estimate?.proofsPerSecond,
   estimated_completion_at: estimate?.completionAt.toISOString(),
-  waiting_reason: waitingReason,
+  waiting_reason,
 });
 
 const taskJson = (task: TaskRow) => ({
   task_id: task.id,
-  batch_id: task.batchItem?.batchId ?? null,
+  batch_id: task.batch_id,
   owner: task.owner,
   status: task.status,
-  circuit_id: task.circuitId,
-  circuit_version: task.circuitDigest,
+  circuit_id: task.circuit_id,
+  circuit_version: task.circuit_digest,
   payload: task.payload,
   trees: (task.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })),
   priority: task.priority,
   attempt: task.attempt,
-  worker_id: task.workerId ?? null,
-  code: task.errorCode ?? null,
-  error: task.errorMessage ?? null,
-  request_id: task.requestId,
-  trace_id: task.traceId ?? null,
-  timings_ms: task.timingsMs ?? null,
-  proving_seconds: task.provingMs === undefined ? null : task.provingMs / 1_000,
-  created_at: task.createdAt.toISOString(),
-  started_at: task.startedAt?.toISOString() ?? null,
-  completed_at: task.completedAt?.toISOString() ?? null,
-  cancel_requested_at: task.cancelRequestedAt?.toISOString() ?? null,
-  cancel_requested_by: task.cancelRequestedBy ?? null,
-  resubmitted_from: task.resubmittedFrom ?? null,
-  resubmitted_as: task.resubmittedAs ?? [],
+  worker_id: task.worker_id,
+  code: task.error_code,
+  error: task.error_message,
+  request_id: task.request_id,
+  trace_id: task.trace_id ?? null,
+  timings_ms: task.timings_ms ?? null,
+  proving_seconds: task.proving_seconds ?? null,
+  created_at: task.created_at.toISOString(),
+  started_at: task.started_at?.toISOString() ?? null,
+  completed_at: task.completed_at?.toISOString() ?? null,
+  cancel_requested_at: task.cancel_requested_at?.toISOString() ?? null,
+  cancel_requested_by: task.cancel_requested_by,
+  resubmitted_from: task.resubmitted_from,
+  resubmitted_as: task.resubmitted_as ?? [],
 });
 
 const eventJson = (event: TaskEvent) => ({
@@ -285,7 +285,7 @@ const historyJson = ({ task, cancelRequestId, events }: TaskHistory) => ({
 /** Formats a task summary followed by its events in chronological order. */
 function historyLines({ task, cancelRequestId, events }: TaskHistory): string[] {
   const rows: [number, string, string, string, string][] = [
-    [task.createdAt.getTime(), 'submitted', '', '', `by ${task.owner}, request ${task.requestId}`],
+    [task.created_at.getTime(), 'submitted', '', '', `by ${task.owner}, request ${task.request_id}`],
     ...events.map((event): [number, string, string, string, string] => [
       event.atMs,
       event.kind,
@@ -294,28 +294,26 @@ function historyLines({ task, cancelRequestId, events }: TaskHistory): string[] 
       [event.code, event.message].filter((part) => part !== null).join(': '),
     ]),
   ];
-  if (task.cancelRequestedAt !== undefined) {
-    const detail = `by ${task.cancelRequestedBy ?? 'unknown'}, request ${cancelRequestId ?? 'unknown'}`;
-    rows.push([task.cancelRequestedAt.getTime(), 'cancel_requested', '', '', detail]);
+  if (task.cancel_requested_at !== null) {
+    const detail = `by ${task.cancel_requested_by ?? 'unknown'}, request ${cancelRequestId ?? 'unknown'}`;
+    rows.push([task.cancel_requested_at.getTime(), 'cancel_requested', '', '', detail]);
   }
   return [
     ...table(undefined, [
       ['task', task.id],
-      ...(task.batchItem === undefined
-        ? []
-        : [['batch', `${task.batchItem.batchId}, position ${task.batchItem.position}`]]),
+      ...(task.batch_id === null ? [] : [['batch', `${task.batch_id}, position ${task.position}`]]),
       ['status', statusOf(task)],
-      ['circuit', task.circuitId],
-      ['version', task.circuitDigest],
+      ['circuit', task.circuit_id],
+      ['version', task.circuit_digest],
       ['payload', JSON.stringify(task.payload)],
       ...(task.trees ?? []).map(({ id, version }) => ['tree', `${id}, version ${version}`]),
       ['owner', task.owner],
       ['priority', String(task.priority)],
-      ...(task.traceId === undefined ? [] : [['trace', task.traceId]]),
-      ...(task.timingsMs === undefined ? [] : [['time', timingsText(task.timingsMs)]]),
-      ...(task.provingMs === undefined ? [] : [['usage', `${task.provingMs / 1_000} s of proving`]]),
-      ...(task.resubmittedFrom === undefined ? [] : [['resubmitted from', task.resubmittedFrom]]),
-      ...(task.resubmittedAs ?? []).map((id) => ['resubmitted as', id]),
+      ...(task.trace_id === undefined ? [] : [['trace', task.trace_id]]),
+      ...(task.timings_ms === undefined ? [] : [['time', timingsText(task.timings_ms)]]),
+      ...(task.proving_seconds === undefined ? [] : [['usage', `${task.proving_seconds} s of proving`]]),
+      ...(task.resubmitted_from === null ? [] : [['resubmitted from', task.resubmitted_from]]),
+      ...(task.resubmitted_as ?? []).map((id) => ['resubmitted as', id]),
     ]),
     '',
     ...table(
