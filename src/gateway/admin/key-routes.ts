@@ -4,7 +4,7 @@ import * as schemas from '../../api/keys.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { DEFAULT_SCOPES, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import { type ApiKeyStore, apiKeyJson, newApiKey } from '../../store/index.ts';
-import { actorOf } from '../circuits/routes.ts';
+import { actorOf } from '../caller.ts';
 
 const tags = ['keys'];
 

@@ -6,7 +6,7 @@ import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { DayRange, OwnerStore } from '../../store/index.ts';
-import { actorOf } from '../circuits/routes.ts';
+import { actorOf } from '../caller.ts';
 
 export interface OwnerRouteDependencies
   extends Pick<Settings, 'server.pending_tasks_max' | 'server.daily_proofs_max' | 'server.storage_bytes_max'> {

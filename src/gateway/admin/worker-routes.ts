@@ -15,7 +15,7 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import type { WorkerRequestStore } from '../../store/index.ts';
-import { actorOf } from '../circuits/routes.ts';
+import { actorOf } from '../caller.ts';
 import { cursorAfter } from '../cursors.ts';
 
 const TTL_MS_MAX = 365 * 86_400_000;

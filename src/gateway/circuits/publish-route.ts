@@ -12,7 +12,8 @@ import type { HttpServer } from '../../common/http/index.ts';
 import { messageOf, ZkraftError } from '../../common/index.ts';
 import { type CircuitManifest, MANIFEST_BYTES_MAX, parseManifest } from '../../prover/internal.ts';
 import type { UploadStore } from '../../store/index.ts';
-import { actorOf, type CircuitRouteDependencies, circuitResponse } from './routes.ts';
+import { actorOf } from '../caller.ts';
+import { type CircuitRouteDependencies, circuitResponse } from './routes.ts';
 
 export function addPublishRoute(api: HttpServer, deps: CircuitRouteDependencies & { uploads: UploadStore }): void {
   const { uploads, artifacts } = deps;

@@ -16,11 +16,12 @@ import type {
   UploadStore,
   ValidationCapacity,
 } from '../../store/index.ts';
+import { actorOf, BUILT_IN_NOTE, checkMayChange } from '../caller.ts';
 import { liveOf } from '../diagnosis.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
 import { INPUT_JSON_LIMITS, inputValuesMax, readWitness } from '../tasks/prove-request.ts';
-import { actorOf, BUILT_IN_NOTE, type CircuitRouteDependencies, checkMayChange } from './routes.ts';
+import type { CircuitRouteDependencies } from './routes.ts';
 import { type Validators, validationDiskBytes, validationDiskFull } from './validators.ts';
 
 export interface RegistrationRouteDependencies
@@ -75,8 +76,9 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       status,
       stage,
       progress,
-      ...(digest !== undefined && { circuit_version: digest }),
-      ...(error && { error: error.message, code: error.code }),
+      circuit_version: digest,
+      error: error?.message,
+      code: error?.code,
     });
   };
 
@@ -276,7 +278,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       return successBody(request, {
         validation_memory_bytes_max: validationMemoryBytes(capacities, validationDiskBytes(sizes, base?.manifest)),
         witness_wires_max: inputValuesMax(deps),
-        ...(workerBytes !== null && { worker_memory_bytes: workerBytes }),
+        worker_memory_bytes: workerBytes ?? undefined,
       });
     },
   );

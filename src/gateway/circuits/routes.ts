@@ -6,13 +6,14 @@ import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import { Type } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.ts';
-import { domainSizeOf, encodeManifest, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';
-import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
-import { listInputs } from '../../tasks/index.ts';
+import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import { encodeManifest } from '../../prover/internal.ts';
+import type { AuditContext, CircuitVersion, NetworkArtifacts } from '../../store/index.ts';
+import { actorOf, BUILT_IN_NOTE, checkMayChange } from '../caller.ts';
 import { cursorAfter } from '../cursors.ts';
-import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
+import { type Circuits, requireArtifacts } from './cache.ts';
 import { setupHeaders } from './onchain-routes.ts';
+import { describeCircuit } from './response.ts';
 
 export interface CircuitRouteDependencies {
   readonly circuits: Circuits;
@@ -21,7 +22,6 @@ export interface CircuitRouteDependencies {
 
 const tags = ['circuits'];
 const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found', 'circuit_preparing', ...codes);
-export const BUILT_IN_NOTE = 'A built-in circuit needs the admin scope instead.';
 
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
   addReadRoutes(api, deps);
@@ -306,18 +306,6 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   );
 }
 
-export const actorOf = ({ owner, id, keyId }: FastifyRequest): AuditContext => ({ actor: owner, requestId: id, keyId });
-
-/** Throws `forbidden` if the circuit is built in and the caller is not an administrator. */
-export function checkMayChange(request: FastifyRequest, { owner, circuitId }: CircuitName): void {
-  if (owner !== undefined || request.isAdmin) return;
-  throw new ZkraftError(
-    'forbidden',
-    `changing the built-in circuit ${circuitId} requires an API key with the scope admin`,
-    { remedy: 'create one with zkraft admin keys create --owner OWNER --scopes admin' },
-  );
-}
-
 export async function circuitResponse(
   request: FastifyRequest,
   circuitId: string,
@@ -327,75 +315,6 @@ export async function circuitResponse(
   const version = await circuits.get(request.owner, circuitId, digest);
   const circuit = describeCircuit(version, await artifacts.circuits.listVersions([version]));
   return successBody(request, { circuit });
-}
-
-const describeVersion = (version: VersionSummary) => ({
-  circuit_version: version.digest,
-  status: version.status,
-  is_default: version.isDefault,
-  ...setupStatusOf(version),
-  verification_key_id: version.verificationKeyId,
-  created_at: version.createdAt.toISOString(),
-  workers_loaded: version.workersLoaded,
-  ...(version.preload !== undefined && {
-    preload: version.preload && {
-      workers_pending: version.preload.pending,
-      workers_failed: version.preload.failed,
-      workers_without_room: version.preload.withoutRoom,
-    },
-  }),
-});
-
-/** Builds the JSON description of a circuit version. Entries of `versions` for other circuits are ignored. */
-function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSummary[]): schemas.CircuitJson {
-  const { circuitId, owner, manifest, cost, suspendedReason, timeoutMs } = circuit;
-  const { zkey, wasm, r1cs, vkey } = manifest.files;
-  const summary = versions.find(({ digest }) => digest === circuit.digest);
-  const bound = publicInputPositions(manifest);
-  const domainSize = domainSizeOf({ constraints: manifest.constraints, publics: manifest.publicSignals.length });
-  const inputs = listInputs(manifest)?.map(({ name, length, dimensions, position }) => ({
-    ...(name !== undefined && { name }),
-    length,
-    ...(dimensions && { dimensions: [...dimensions] }),
-    public: bound.has(position),
-  }));
-  return {
-    circuit_id: circuitId,
-    circuit_type: manifest.circuitType,
-    built_in: owner === undefined,
-    ...describeVersion({ workersLoaded: null, ...summary, ...manifest, ...circuit, verificationKeyId: vkey.digest }),
-    ...(suspendedReason !== undefined && { suspended_reason: suspendedReason }),
-    ...(manifest.depth !== undefined && { depth: manifest.depth }),
-    proof_system: manifest.proofSystem,
-    curve: manifest.curve,
-    setup_check: manifest.setupCheck,
-    ...(manifest.contributions !== undefined && { contributions: manifest.contributions }),
-    ...(manifest.ptauDigest !== undefined && { ptau_digest: manifest.ptauDigest }),
-    ceremony_ptau: { power: Math.log2(domainSize), ...publicPtauFor(domainSize) },
-    ...(inputs && { inputs }),
-    public_signals: [...manifest.publicSignals],
-    signals: manifest.publicSignals.map((name, position) => ({
-      position,
-      name,
-      bound: wasm === undefined || bound.has(position),
-    })),
-    constraints: manifest.constraints,
-    calculator_rewrite: cost.rewrite,
-    cost: {
-      measured: cost.measured,
-      witness_ms: cost.witnessMs,
-      prove_ms: cost.proveMs,
-      load_ms: cost.loadMs,
-      key_bytes: cost.keyBytes,
-      proof_bytes: cost.proofBytes,
-      witness_bytes: cost.witnessBytes,
-    },
-    ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
-    files: { zkey, ...(wasm && { wasm }), ...(r1cs && { r1cs }) },
-    manifest_id: circuit.digest,
-    verification_key_url: verificationKeyUrl(circuit),
-    versions: versions.filter((other) => other.circuitId === circuitId && other.owner === owner).map(describeVersion),
-  };
 }
 
 /**

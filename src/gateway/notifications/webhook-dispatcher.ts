@@ -150,8 +150,8 @@ export class WebhookDispatcher {
       const attempt = {
         at: startedAt.toISOString(),
         duration_ms: Math.round(performance.now() - startedMs),
-        ...(httpStatus !== undefined && { http_status: httpStatus }),
-        ...(error !== undefined && { error }),
+        http_status: httpStatus,
+        error,
       };
       await queue.record(lease, attempt, retryInMs);
       const outcome = error === undefined ? 'succeeded' : retryInMs === undefined ? 'failed' : 'retried';

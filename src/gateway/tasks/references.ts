@@ -447,7 +447,7 @@ const sourceKey = (tree: string, { version, root, tag }: VersionSelector): strin
 
 const describeTree = ({ id, name, version, root }: StoredTree): UsedTree => ({
   tree_id: id,
-  ...(name !== null && { name }),
+  name: name ?? undefined,
   version,
   root: String(root),
 });

@@ -18,6 +18,7 @@ import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkPathFormat } from '../../prover/internal.ts';
 import type { BatchRow, ItemResult, Metadata, SubmittedTask, TaskRow } from '../../store/index.ts';
+import { checkIdempotencyKey } from '../caller.ts';
 import type { HealthChecks } from '../service-routes.ts';
 import { checkItemSchemas } from './item-checks.ts';
 import { longPoll } from './long-polls.ts';
@@ -301,17 +302,6 @@ function messageFor(row: SubmittedTask | BatchRow, created: boolean): string {
   if (!('size' in row)) return 'the task is queued';
   const subject = row.size === 1 ? 'item is' : 'items are';
   return `${row.size} ${subject} queued for proving; read the proofs at /api/v1/tasks/${row.id}/results`;
-}
-
-/**
- * Rejects a request with several Idempotency-Key headers, because Node.js would join their values into a key that the
- * client did not send.
- */
-export function checkIdempotencyKey(request: FastifyRequest): void {
-  if ((request.raw.headersDistinct['idempotency-key']?.length ?? 0) <= 1) return;
-  throw new ZkraftError('invalid_idempotency_key', 'the Idempotency-Key header must be sent only once', {
-    field: 'Idempotency-Key',
-  });
 }
 
 /** Number of published leaves or public signals at which a page ends. It keeps a response below about 5 MB. */

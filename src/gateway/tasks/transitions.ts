@@ -181,7 +181,7 @@ export class Transitions {
     admission: RequestAdmission,
   ): Promise<ChainPlanner | undefined> {
     if (!needsChain(target, change)) return undefined;
-    const options = { owner, requestId, traceparent, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
+    const options = { owner, requestId, traceparent, keyId, priority: 0, fresh: false };
     const tree = await this.#deps.trees.get(owner, target.id);
     const prepared = this.#choose(tree, new Set([change.type])).then(async (versions) => {
       // A chain has at most one link for each leaf. For a removal by value, the number of leaves is an estimate.

@@ -16,8 +16,9 @@ function describeState(request: FastifyRequest, state: ListedTree | TreeVersion)
     root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
     sequence,
     cursor,
-    ...(syncBase !== undefined && { sync_base: syncBase }),
-    ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
+    sync_base: syncBase,
+    transition_task_id: transition?.taskId,
+    proved: transition?.isProved,
   };
 }
 

@@ -34,11 +34,11 @@ import {
   type TreeCaller,
   type TreeStore,
 } from '../../store/index.ts';
+import { checkIdempotencyKey } from '../caller.ts';
 import { cursorAfter, readCursor, writeCursor } from '../cursors.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
 import { readMember } from '../tasks/references.ts';
-import { checkIdempotencyKey } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { describePath, describeTree, describeVersion } from './responses.ts';
 import { hashRowArray, readLeafArray, readLeafLines } from './uploads.ts';
