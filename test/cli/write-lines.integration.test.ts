@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { writeLines } from '../../src/cli/framework/inputs.ts';
+import { writeLines } from '../../src/cli/framework/outputs.ts';
 
 test('simultaneous exports to one file all succeed, and leave one complete export', async (t) => {
   const dir = mkdtempSync(join(tmpdir(), 'zkraft-lines-'));

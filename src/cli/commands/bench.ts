@@ -12,7 +12,6 @@ import {
 } from '../../../bench/index.ts';
 import { diskFailure, writeOutputs, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
-import { checkOut, jsonText, makeOutDirectory } from '../framework/inputs.ts';
 import {
   ALLOW_PLAINTEXT_OPTION,
   argument,
@@ -21,6 +20,7 @@ import {
   settingsOf,
   stringOption,
 } from '../framework/options.ts';
+import { checkOut, jsonText, makeOutDirectory } from '../framework/outputs.ts';
 import { cliCommand } from '../framework/process-info.ts';
 import { type CommandContext, stopped } from '../framework/run.ts';
 import { connect } from '../shared/network/gateway-calls.ts';

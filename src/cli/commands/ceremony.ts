@@ -22,7 +22,7 @@ import type {
   Transcript,
 } from '../../prover/internal.ts';
 import { defineCommand, parentCommand } from '../framework/command.ts';
-import { parseThreads } from '../framework/inputs.ts';
+import { parseThreads } from '../framework/numbers.ts';
 import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
 import type { Progress } from '../framework/terminal.ts';

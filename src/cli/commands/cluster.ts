@@ -9,7 +9,7 @@ import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { defineCommand, parentCommand } from '../framework/command.ts';
 import { defineService, runUntilStopped } from '../framework/exit-log.ts';
-import { parseDepths } from '../framework/inputs.ts';
+import { parseDepths } from '../framework/numbers.ts';
 import {
   CLUSTER_DIR,
   JSON_OPTION,

@@ -6,7 +6,7 @@ import { type Config, SETTINGS } from '../../config/index.ts';
 import { withLocalDefaults } from '../../dev/local-network.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { defineService, runUntilStopped } from '../framework/exit-log.ts';
-import { parseDepths, parseThreads } from '../framework/inputs.ts';
+import { parseDepths, parseThreads } from '../framework/numbers.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { runAsService } from '../framework/run.ts';
 import { outsideDataNote, ownKeyNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';

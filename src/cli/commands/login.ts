@@ -5,7 +5,6 @@ import { Writable } from 'node:stream';
 import type { Identity } from '../../client/index.ts';
 import { certificateFault, tryReadTextFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
-import { readStdinLine } from '../framework/inputs.ts';
 import {
   ALLOW_PLAINTEXT_OPTION,
   allowsPlaintext,
@@ -14,6 +13,7 @@ import {
   usageError,
 } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
+import { readStdinLine } from '../framework/stdin.ts';
 import { clientOf } from '../shared/network/gateway-calls.ts';
 import { type GatewayAddress, splitUrls } from '../shared/network/network.ts';
 import { forgetLogin, loginFile, saveLogin } from '../shared/network/saved-login.ts';

@@ -43,7 +43,8 @@ import type {
   SparsePath,
 } from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../framework/command.ts';
-import { isInput, jsonText, makeOutDirectory, parseIndex, readJson, readKey, readMember } from '../framework/inputs.ts';
+import { readJson } from '../framework/inputs.ts';
+import { parseIndex } from '../framework/numbers.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
@@ -57,6 +58,7 @@ import {
   stringOption,
   usageError,
 } from '../framework/options.ts';
+import { isInput, jsonText, makeOutDirectory } from '../framework/outputs.ts';
 import type { CommandContext } from '../framework/run.ts';
 import { plainPath } from '../shared/keys/key-files.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
@@ -64,6 +66,7 @@ import { localArtifacts, proverConfig } from '../shared/proofs/local-prover.ts';
 import { PROOF_INFO } from '../shared/proofs/saved-proofs.ts';
 import { entryFlags, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { buildSparseTree, leafFinder, provableTree } from '../shared/trees/local-trees.ts';
+import { readKey, readMember } from '../shared/trees/member-flags.ts';
 import { indicesText, removedIndicesError } from '../shared/trees/members.ts';
 
 const proveFlags = (yargs: Argv<object>) =>

@@ -22,7 +22,8 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import type { ArgsOf } from '../framework/command.ts';
-import { parseDepth, readJson, readKey } from '../framework/inputs.ts';
+import { readJson } from '../framework/inputs.ts';
+import { parseDepth } from '../framework/numbers.ts';
 import {
   METADATA_OPTION,
   metadataOf,
@@ -37,6 +38,7 @@ import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/jo
 import { ProofCollector } from '../shared/proofs/proof-collector.ts';
 import { leafFileOf, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { provableTree } from '../shared/trees/local-trees.ts';
+import { readKey } from '../shared/trees/member-flags.ts';
 import { indicesText, removedIndicesError, withMember } from '../shared/trees/members.ts';
 
 const INLINE_LEAVES_MAX = 1000;

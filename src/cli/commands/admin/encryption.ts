@@ -1,8 +1,8 @@
 /** `zkraft admin encryption`: manages the master keys that protect leaves and private inputs in the database. */
 import type { Store } from '../../../store/index.ts';
 import { defineCommand } from '../../framework/command.ts';
-import { checkOut } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
+import { checkOut } from '../../framework/outputs.ts';
 import { auditIdentity } from '../../framework/process-info.ts';
 import { type Terminal, table } from '../../framework/terminal.ts';
 import { databaseFlags, withStore } from './database.ts';

@@ -16,8 +16,8 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import { parentCommand } from '../../framework/command.ts';
-import { checkOut } from '../../framework/inputs.ts';
 import { argument, stringOption, usageError } from '../../framework/options.ts';
+import { checkOut } from '../../framework/outputs.ts';
 import { table } from '../../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { fleetNoteLines } from '../../shared/network/status-view.ts';

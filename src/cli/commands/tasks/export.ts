@@ -2,8 +2,8 @@
 import { resolve } from 'node:path';
 import type { ListedTask, TaskOrBatch, TasksQuery } from '../../../client/index.ts';
 import { plural, writeOutputs } from '../../../common/index.ts';
-import { checkOut } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
+import { checkOut } from '../../framework/outputs.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../../shared/network/gateway-calls.ts';
 import { csvOf } from './csv.ts';
 import { FILTER_OPTIONS, filtersOf } from './filters.ts';

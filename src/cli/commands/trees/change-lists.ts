@@ -14,8 +14,8 @@ import {
   withAddressCheck,
   ZkraftError,
 } from '../../../common/index.ts';
-import { readStdinText } from '../../framework/inputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
+import { readStdinText } from '../../framework/stdin.ts';
 import { reportSkipped } from '../../shared/trees/leaf-files.ts';
 
 /** `place` is the row in `--updates`, for errors. */

@@ -1,9 +1,10 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
 import type { ChangeOptions, Tree } from '../../../client/index.ts';
 import { parseIndices, parseTreeValue, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
-import { parseIndex, readKey, readMember } from '../../framework/inputs.ts';
+import { parseIndex } from '../../framework/numbers.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { readKey, readMember } from '../../shared/trees/member-flags.ts';
 import { withMember } from '../../shared/trees/members.ts';
 import { type EntryUpdate, readKeyList, readUpdates, type Update } from './change-lists.ts';
 import { refusalOf, warnOfRemaining, warnOfUnhashed } from './change-messages.ts';

@@ -13,7 +13,8 @@ import {
 } from '../../../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../../framework/command.ts';
-import { checkOut, jsonText, parseDepth, readJson, readProofLines } from '../../framework/inputs.ts';
+import { readJson, readProofLines } from '../../framework/inputs.ts';
+import { parseDepth } from '../../framework/numbers.ts';
 import {
   JSON_OPTION,
   requiredOption,
@@ -22,6 +23,7 @@ import {
   stringOption,
   usageError,
 } from '../../framework/options.ts';
+import { checkOut, jsonText } from '../../framework/outputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { integerFlag } from '../../shared/network/gateway-calls.ts';
 import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';

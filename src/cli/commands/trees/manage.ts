@@ -1,6 +1,6 @@
 /** `zkraft trees create`, `ls`, `show`, `versions`, `set-circuits` and `rm`: the commands that name no leaf. */
 import type { TreeVersion } from '../../../client/index.ts';
-import { parseDepth } from '../../framework/inputs.ts';
+import { parseDepth } from '../../framework/numbers.ts';
 import { PAGE_OPTIONS, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';

@@ -1,6 +1,6 @@
 /** What several `zkraft trees` commands print: the description of a tree, a warning and a question. */
 import type { Tree, TreeVersion } from '../../../client/index.ts';
-import { readStdin } from '../../framework/inputs.ts';
+import { readStdin } from '../../framework/stdin.ts';
 import { type Terminal, table } from '../../framework/terminal.ts';
 import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
 import { indicesText } from '../../shared/trees/members.ts';

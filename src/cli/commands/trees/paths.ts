@@ -4,12 +4,14 @@ import type { Argv } from 'yargs';
 import { checkSynced, hasFields, hasJson, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import type { MerkleTree, SparseMerkleTree } from '../../../prover/internal.ts';
 import { defineCommand } from '../../framework/command.ts';
-import { checkOut, jsonText, parseIndex, readKey } from '../../framework/inputs.ts';
+import { parseIndex } from '../../framework/numbers.ts';
 import { keyOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
+import { checkOut, jsonText } from '../../framework/outputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { connect, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { ENTRY_FLAGS, entryFlags, LEAF_FLAGS, leafFlags } from '../../shared/trees/leaf-files.ts';
 import { buildSparseTree, buildTree, type LocalTreeArgs } from '../../shared/trees/local-trees.ts';
+import { readKey } from '../../shared/trees/member-flags.ts';
 import { withMember } from '../../shared/trees/members.ts';
 import { LEAF_OPTION, optionalTreeArgument, ROOT_OPTION, tagOption, treeArgument, VERSION_OPTION } from './flags.ts';
 

@@ -2,8 +2,8 @@
 import type { Batch } from '../../../client/index.ts';
 import { parseDurationMs, ZkraftError } from '../../../common/index.ts';
 import { defineCommand } from '../../framework/command.ts';
-import { checkOut } from '../../framework/inputs.ts';
 import { METADATA_OPTION, metadataOf, stringOption, usageError } from '../../framework/options.ts';
+import { checkOut } from '../../framework/outputs.ts';
 import { connect, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { CHAIN_OUTPUT, ProofCollector } from '../../shared/proofs/proof-collector.ts';
 import { optionalTreeArgument } from './flags.ts';

@@ -7,7 +7,7 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import { BACKEND_CHOICES } from '../../../prover/backends/registry.ts';
-import { parseThreads } from '../../framework/inputs.ts';
+import { parseThreads } from '../../framework/numbers.ts';
 import { ALLOW_PLAINTEXT_OPTION, stringOption, usageError } from '../../framework/options.ts';
 import { serviceCommand } from '../../framework/service-command.ts';
 import { runWorker } from './run-worker.ts';

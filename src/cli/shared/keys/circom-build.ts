@@ -16,8 +16,8 @@ import {
   writeOutputs,
   ZkraftError,
 } from '../../../common/index.ts';
-import { jsonText, makeOutDirectory } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
+import { jsonText, makeOutDirectory } from '../../framework/outputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import type { Terminal } from '../../framework/terminal.ts';
 

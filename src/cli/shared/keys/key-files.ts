@@ -8,8 +8,8 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import type { CeremonyOptions } from '../../../prover/internal.ts';
-import { checkOut } from '../../framework/inputs.ts';
 import { numberOption, usageError } from '../../framework/options.ts';
+import { checkOut } from '../../framework/outputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import type { Progress } from '../../framework/terminal.ts';
 

@@ -1,7 +1,7 @@
 /** The prover's configuration and key store for the commands that prove without a network. */
 import { resolve } from 'node:path';
 import type { ArtifactStore, BackendChoice, ProverConfig } from '../../../prover/internal.ts';
-import { parseThreads } from '../../framework/inputs.ts';
+import { parseThreads } from '../../framework/numbers.ts';
 import { settingsOf } from '../../framework/options.ts';
 import type { Terminal } from '../../framework/terminal.ts';
 

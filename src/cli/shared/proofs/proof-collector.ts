@@ -24,8 +24,8 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import type { ProofVerifier } from '../../../prover/verifier/node.ts';
-import { jsonText, makeOutDirectory } from '../../framework/inputs.ts';
 import { usageError } from '../../framework/options.ts';
+import { jsonText, makeOutDirectory } from '../../framework/outputs.ts';
 import type { GatewayContext } from '../network/gateway-calls.ts';
 import { PROOF_INFO } from './saved-proofs.ts';
 

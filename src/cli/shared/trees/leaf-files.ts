@@ -12,7 +12,7 @@ import {
   parseElement,
   ROW_FORMATS,
 } from '../../../common/index.ts';
-import { parseIndex } from '../../framework/inputs.ts';
+import { parseIndex } from '../../framework/numbers.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import type { Terminal } from '../../framework/terminal.ts';
 

@@ -1,7 +1,7 @@
 /** Builds a Merkle tree from a file, for `zkraft prove`, `zkraft submit` and the `zkraft trees` commands. */
 import { checkRoot, parseElement, type Shape, ZkraftError, zeroLeafError } from '../../../common/index.ts';
 import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../../../prover/internal.ts';
-import { parseDepth, parseThreads } from '../../framework/inputs.ts';
+import { parseDepth, parseThreads } from '../../framework/numbers.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { entryFileOf, type LeafArgs, leafFileOf, resultingRootOf } from './leaf-files.ts';
 

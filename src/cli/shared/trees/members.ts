@@ -1,7 +1,7 @@
 /** What the commands share that name the members of a stored tree, by value or by index. */
 import { checkRowLength, plural, ZkraftError } from '../../../common/index.ts';
-import { readMember } from '../../framework/inputs.ts';
 import type { GatewayContext } from '../network/gateway-calls.ts';
+import { readMember } from './member-flags.ts';
 
 /** Number of indices that a message lists. */
 export const LISTED_MAX = 5;
