@@ -8,53 +8,19 @@
 import { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
 import { shellFlag } from '../core/shell-word.ts';
-import { parseDelimited } from './delimited.ts';
-import { foldName, type Head, type HeaderOptions, isNumber, readHead } from './header.ts';
-import {
-  convertMap,
-  HEXADECIMAL,
-  isMap,
-  membersOf,
-  numeralOf,
-  startsJsonInString,
-  treeInString,
-  type Unwrapped,
-  unwrap,
-} from './json-layouts.ts';
-import { linesOfMembers, parseArray, parseExactly, parseJsonLines, readDocument } from './json-rows.ts';
+import { foldName, isNumber } from './header.ts';
+import { convertMap, HEXADECIMAL, isMap, membersOf, numeralOf, type Unwrapped } from './json-layouts.ts';
 import type { Skipped } from './leaf-checks.ts';
-import {
-  invalid,
-  isPrintable,
-  isRecord,
-  listNames,
-  type OnRead,
-  type ParsedRow,
-  type Parser,
-  ROW_CHARS_MAX,
-  type RowFile,
-  textsOf,
-} from './row-source.ts';
+import { BATCH_ROWS, detectLayout, type RowFormat, type RowOptions } from './row-format.ts';
+import { invalid, isPrintable, isRecord, listNames, type OnRead, type ParsedRow, type RowFile } from './row-source.ts';
 
 export { splitRow } from './delimited.ts';
 export { isOpenZeppelinDump, numeralOf, type Unwrapped } from './json-layouts.ts';
+export { ROW_FORMATS, type RowFormat, type RowOptions } from './row-format.ts';
 export { isRecord, type OnRead, type RowFile } from './row-source.ts';
 
-export const ROW_FORMATS = ['csv', 'json', 'jsonl', 'lines'] as const;
-export type RowFormat = (typeof ROW_FORMATS)[number];
-
-const BATCH_ROWS = 1024;
 /** Number of bad rows that one error reports. */
 const ERRORS_MAX = 5;
-
-export interface RowOptions extends HeaderOptions {
-  /** Default: detected from the extension and the first lines. */
-  readonly format?: RowFormat | undefined;
-  /** Returns the rows of a JSON object whose layout the caller recognizes, and a description of that layout. */
-  readonly unwrap?: (document: Readonly<Record<string, unknown>>) => Unwrapped | undefined;
-  /** Rows that the caller has already extracted from the file. */
-  readonly rows?: Unwrapped;
-}
 
 export interface Row extends ParsedRow {
   /** Position among the rows, from 0. A header is not a row. */
@@ -90,11 +56,6 @@ export interface RowTable extends Pick<Unwrapped, 'shape'> {
   addLaterErrors(error: ZkraftError, row: Row, check: (row: Row) => unknown, onRead?: OnRead): Promise<ZkraftError>;
 }
 
-interface Layout extends Omit<Unwrapped, 'values' | 'container'>, Pick<Head, 'names' | 'skipped'> {
-  readonly format: RowFormat;
-  readonly parse: Parser;
-}
-
 /** Returns an option with a column as its value, as the user gives it in a shell or in a form. `option` names the option. */
 export const withColumn = (flag: string, column: string, option: (flag: string) => string): string =>
   option(flag) === `--${flag}` ? shellFlag(flag, column) : `${option(flag)} ${column}`;
@@ -109,7 +70,14 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   function onCommentedOut(line: number): void {
     if (commentedOut.size < ERRORS_MAX) commentedOut.add(line);
   }
-  const { format, description, shape, parse, names: header, skipped } = await detect(file, options, onCommentedOut);
+  const {
+    format,
+    description,
+    shape,
+    parse,
+    names: header,
+    skipped,
+  } = await detectLayout(file, options, onCommentedOut);
   const start: ParsedRow[] = [];
   for await (const batch of parse()) {
     start.push(...batch.slice(0, 2));
@@ -266,53 +234,4 @@ function adviceOnColumns(first: unknown, selector: string): string {
   return isJoined
     ? 'separate columns with commas, semicolons or tabs, instead of spaces or bars'
     : 'select one of these by its name or its number';
-}
-
-async function detect(file: RowFile, options: RowOptions, onCommentedOut: (line: number) => void): Promise<Layout> {
-  if (options.rows) return inMemory(options.rows);
-  let head = '';
-  for await (const text of textsOf(file)) {
-    head += text;
-    if (head.length > ROW_CHARS_MAX) break;
-  }
-  if (startsJsonInString(head)) throw treeInString(file, []);
-  const format = options.format ?? jsonFormatOf(file, head);
-  if (format === 'jsonl')
-    return { format, description: 'JSON Lines', parse: (onRead) => parseJsonLines(file, onCommentedOut, onRead) };
-  if (format === 'json') {
-    if (/^\s*\[/.test(head))
-      return { format, description: 'a JSON array', parse: (onRead) => parseArray(file, onRead) };
-    const document = await readDocument(file);
-    return inMemory(options.unwrap?.(document) ?? unwrap(document, options, file));
-  }
-  const found: Head =
-    format === 'lines'
-      ? { delimiter: undefined, isTable: false, linesBefore: 0 }
-      : await readHead(file, options, format === 'csv' || /\.[ct]sv$/i.test(file.path));
-  const descriptions = { '\t': 'tab-separated values', ';': 'CSV (separated by semicolons)', ',': 'CSV' };
-  return {
-    ...found,
-    format: found.delimiter ? 'csv' : 'lines',
-    description: descriptions[found.delimiter as ','] ?? 'a list with one value per line',
-    parse: (onRead) => parseDelimited(file, found, onCommentedOut, onRead),
-  };
-}
-
-/** Returns the format of a file that starts with `head`, if it is one of the JSON formats. */
-function jsonFormatOf({ path }: RowFile, head: string): RowFormat | undefined {
-  if (/\.(jsonl|ndjson)$/i.test(path)) return 'jsonl';
-  // A title or a name in brackets begins with a letter.
-  if (!/^\s*(\{|\[(?!\p{L}))/u.test(head)) return undefined;
-  const [firstLine = '', ...others] = head.trim().split(/[\r\n]+/, 2);
-  return others.length > 0 && parseExactly(firstLine) ? 'jsonl' : 'json';
-}
-
-function inMemory({ values, container = values, ...layout }: Unwrapped): Layout {
-  const lines = linesOfMembers(container);
-  async function* parse(): AsyncGenerator<ParsedRow[], void> {
-    for (let at = 0; at < values.length; at += BATCH_ROWS) {
-      yield values.slice(at, at + BATCH_ROWS).map((value, i) => ({ value, elementLine: lines?.[at + i] }));
-    }
-  }
-  return { format: 'json', parse, ...layout };
 }
