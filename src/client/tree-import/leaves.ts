@@ -12,6 +12,7 @@ import {
   isReader,
   type LeafReader,
   type OpenLeaves,
+  type Shape,
 } from '../../common/inputs/core.ts';
 import type { NewTree, Tree } from '../api-types.ts';
 import type { ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from '../types.ts';
@@ -38,106 +39,155 @@ interface ImportTarget extends TreeClient {
   appendLines(tree: string, lines: readonly string[], options: ChangeOptions): Promise<Tree>;
 }
 
+/** The tree that receives the leaves. */
+interface Target {
+  /** The tree, unless the import will create it. */
+  readonly existing: Tree | undefined;
+  readonly settings: Tree | NewTree;
+  readonly shape: Shape;
+  /** The last complete version that the source continues. A new tree and a sync have none. */
+  readonly base: Tree | undefined;
+}
+
+/** What is known of a source before the first change. A stream can be read only once, so it is not opened or checked. */
+interface KnownSource {
+  readonly leaves: OpenLeaves | undefined;
+  readonly checked: CheckedLeaves | undefined;
+  /** The row length to declare. */
+  readonly rowLength: number | undefined;
+}
+
 export async function importLeaves(
   client: ImportTarget,
   destination: string | NewTree,
   source: LeafSource | LeafReader,
   options: ImportOptions,
 ): Promise<ImportResult> {
-  const {
-    sync,
-    keepPositions,
-    start = 0,
-    appendLeavesMax = APPEND_LEAVES,
-    resulting_root,
-    wording = FLAG_WORDING,
-  } = options;
+  const { appendLeavesMax = APPEND_LEAVES, resulting_root, wording = FLAG_WORDING } = options;
   checkInteger(appendLeavesMax, 'appendLeavesMax', 1, APPEND_LEAVES_MAX);
   if (options.rowLength !== undefined)
     checkInteger(options.rowLength, wording.option('row-length'), 1, POSEIDON_INPUTS_MAX);
-  const given =
+  const root =
     resulting_root === undefined ? undefined : parseElement(resulting_root, 'resulting_root', 'invalid_request');
+
+  const target = await findTarget(client, destination, options);
+  const known = await checkSource(client, target, source, root, options);
+  await confirmRestoring(client, target, known, options);
+
+  const { leaves, checked, rowLength } = known;
+  const writer: LeafWriter = {
+    appendLeavesMax,
+    root: root ?? leaves?.exported.root,
+    fields: { row_length: rowLength, allow_duplicates: options.allowDuplicates || undefined },
+    explain: (thrown, tree) => explainRefusal(thrown, tree, target, known, options),
+    // One leaf is sent as JSON, so that the resulting root, which can be that leaf, stays out of the URL.
+    append: ({ tree_id }, lines, change) =>
+      (lines.length === 1 ? client.appendLeaves : client.appendLines)(tree_id, lines, change),
+  };
+  const created = { ...(target.settings as NewTree), row_length: rowLength ?? target.settings.row_length ?? undefined };
+  const result = await withTree(client, target.existing, created, options, (tree) => {
+    if (checked?.list) return syncLeaves(client, tree, checked.list, writer, options);
+    const chunks = chunksOf(leaves?.batches() ?? (source as LeafSource), appendLeavesMax);
+    return addLeaves(client, tree, { chunks, leaves, count: checked?.count ?? options.count }, writer, options);
+  });
+
+  const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
+  const warning = added > 0 && warningsOf(target, known, isReader(source), options).join(' Also, ');
+  return warning ? { ...result, warning } : result;
+}
+
+/** Finds the tree, and checks that it can take the import. */
+async function findTarget(client: TreeClient, destination: string | NewTree, options: ImportOptions): Promise<Target> {
+  const { start = 0 } = options;
   const existing = await findTree(client, destination, options);
   const settings = existing ?? (destination as NewTree);
   const shape = shapeOf(settings);
   checkTreeKind(shape, 'leaves');
   checkMode(settings, options);
-  const base = existing && !sync ? await baseOf(client, existing, options) : undefined;
+  const base = existing && !options.sync ? await baseOf(client, existing, options) : undefined;
   checkInteger(start, 'start', 0, existing?.size ?? 0);
   checkCapacity(shape, start, options.count ?? 0);
+  return { existing, settings, shape, base };
+}
 
+/** Validates an array or a file as a whole. `root` is the root that the caller requires. */
+async function checkSource(
+  client: TreeClient,
+  { existing, settings, shape, base }: Target,
+  source: LeafSource | LeafReader,
+  root: bigint | undefined,
+  options: ImportOptions,
+): Promise<KnownSource> {
+  const { sync, keepPositions, start = 0, wording = FLAG_WORDING } = options;
   const leaves = isReader(source) ? await source.open(start) : Array.isArray(source) ? openArray(source) : undefined;
   if (sync && !leaves) {
     const message = 'a sync needs a source that can be validated before the first change';
     throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy: 'pass an array or a LeafFile' });
   }
   const rowLength = rowLengthOf(leaves, sync ? null : (settings.row_length ?? null), options);
-  if (leaves && !existing && shape.kind === 'fixed') checkZeroValueKnown(leaves, settings.zero_value, wording);
-  const stated = leaves?.exported.root;
+  if (!leaves) return { leaves, checked: undefined, rowLength };
+  if (!existing && shape.kind === 'fixed') checkZeroValueKnown(leaves, settings.zero_value, wording);
   // If the tree keeps its positions, the source alone does not determine the root, so the gateway checks it.
-  const checked =
-    leaves &&
-    (await checkLeaves(
-      client,
-      base,
-      shape,
-      leaves,
-      keepPositions && stated === undefined ? undefined : given,
-      options,
-    ));
-  if (leaves && checked?.count === 0) checkEmptySource(source, leaves.name, existing, options);
+  const rootOfSource = keepPositions && leaves.exported.root === undefined ? undefined : root;
+  const checked = await checkLeaves(client, base, shape, leaves, rootOfSource, options);
+  if (checked.count === 0) checkEmptySource(source, leaves.name, existing, options);
+  return { leaves, checked, rowLength };
+}
 
-  if (base && checked && start === 0 && checked.count > base.size && (await wasShortened(client, base, options))) {
-    const { changes, count } = changeCounter();
-    for (let index = base.size; index < checked.count; index++) count('added', () => `index ${index}`);
-    await confirmChanges({ ...changes, may_restore: true }, options);
+/** Asks before a whole list extends a tree that was once longer, because that may restore members which were removed. */
+async function confirmRestoring(
+  client: TreeClient,
+  { base }: Target,
+  { checked }: KnownSource,
+  options: ImportOptions,
+): Promise<void> {
+  const extendsTree = base && checked && !options.start && checked.count > base.size;
+  if (!extendsTree || !(await wasShortened(client, base, options))) return;
+  const { changes, count } = changeCounter();
+  for (let index = base.size; index < checked.count; index++) count('added', () => `index ${index}`);
+  await confirmChanges({ ...changes, may_restore: true }, options);
+}
+
+/** Says in terms of the source why the gateway has refused a change. */
+async function explainRefusal(
+  thrown: unknown,
+  tree: Tree,
+  { base }: Target,
+  { leaves, rowLength }: KnownSource,
+  { sync, keepPositions, start = 0, wording = FLAG_WORDING }: ImportOptions,
+): Promise<unknown> {
+  const { code, field, problem, details } = ZkraftError.from(thrown);
+  if (code === 'invalid_leaf' && field === 'row_length' && rowLength === undefined && tree.row_length !== null) {
+    return undeclaredRows(tree.row_length, leaves?.name ?? 'these leaves', wording);
   }
-
-  /** Says in terms of the source why the gateway has refused a change. */
-  async function explain(thrown: unknown, tree: Tree): Promise<unknown> {
-    const { code, field, problem, details } = ZkraftError.from(thrown);
-    if (code === 'invalid_leaf' && field === 'row_length' && rowLength === undefined && tree.row_length !== null) {
-      return undeclaredRows(tree.row_length, leaves?.name ?? 'these leaves', wording);
-    }
-    if (code === 'tree_root_mismatch' && keepPositions && stated !== undefined) {
-      const message = `with its members at their indices, the tree would not have the root that ${leaves?.name} states`;
-      return statedRootError(message, 'leaves', 'the tree may have another root than the file', wording);
-    }
-    if (code !== 'duplicate_leaf') return thrown;
-    const [first, index] = details.leaf_indices?.toSorted((a, b) => a - b) ?? [];
-    if (!sync && first !== undefined && index !== undefined && index >= start) {
-      return await duplicateError([{ first, index }], 1, base, leaves, start, wording);
-    }
-    const remedy = `remove the rows that the tree has (the error names one if the API key has the leaves scope) or, to store a leaf twice, ${passing('allow-duplicates', wording)}`;
-    return new ZkraftError(code, problem, { field: 'leaves', remedy, cause: thrown });
+  if (code === 'tree_root_mismatch' && keepPositions && leaves?.exported.root !== undefined) {
+    const message = `with its members at their indices, the tree would not have the root that ${leaves.name} states`;
+    return statedRootError(message, 'leaves', 'the tree may have another root than the file', wording);
   }
-  const writer: LeafWriter = {
-    appendLeavesMax,
-    root: given ?? stated,
-    fields: { row_length: rowLength, allow_duplicates: options.allowDuplicates || undefined },
-    explain,
-    // One leaf is sent as JSON, so that the resulting root, which can be that leaf, stays out of the URL.
-    append: ({ tree_id }, lines, change) =>
-      (lines.length === 1 ? client.appendLeaves : client.appendLines)(tree_id, lines, change),
-  };
-  const created = { ...(settings as NewTree), row_length: rowLength ?? settings.row_length ?? undefined };
-  const result = await withTree(client, existing, created, options, (tree) => {
-    if (checked?.list) return syncLeaves(client, tree, checked.list, writer, options);
-    const chunks = chunksOf(leaves?.batches() ?? (source as LeafSource), appendLeavesMax);
-    return addLeaves(client, tree, { chunks, leaves, count: checked?.count ?? options.count }, writer, options);
-  });
+  if (code !== 'duplicate_leaf') return thrown;
+  const [first, index] = details.leaf_indices?.toSorted((a, b) => a - b) ?? [];
+  if (!sync && first !== undefined && index !== undefined && index >= start) {
+    return await duplicateError([{ first, index }], 1, base, leaves, start, wording);
+  }
+  const remedy = `remove the rows that the tree has (the error names one if the API key has the leaves scope) or, to store a leaf twice, ${passing('allow-duplicates', wording)}`;
+  return new ZkraftError(code, problem, { field: 'leaves', remedy, cause: thrown });
+}
 
-  const warnings = [
-    checked?.zeros.count && isReader(source) && !keepPositions && zeroWarning(checked, leaves?.name, start),
-    base?.row_length === null &&
-      rowLength !== undefined &&
-      start > 0 &&
-      base.member_count !== 0 &&
-      'the tree had no row length, so its earlier leaves may not be hashes of rows. ' +
-        `If they are not, undo the import and ${passing('column', wording)}.`,
-  ].filter(Boolean);
-  const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
-  return added > 0 && warnings.length > 0 ? { ...result, warning: warnings.join(' Also, ') } : result;
+/** Returns the warnings for an import that has added leaves. */
+function warningsOf(
+  { base }: Target,
+  { leaves, checked, rowLength }: KnownSource,
+  isFile: boolean,
+  { keepPositions, start = 0, wording = FLAG_WORDING }: ImportOptions,
+): string[] {
+  const warnings: string[] = [];
+  if (checked?.zeros.count && isFile && !keepPositions) warnings.push(zeroWarning(checked, leaves?.name, start));
+  const followsOtherLeaves = base?.row_length === null && base.member_count !== 0 && start > 0;
+  if (followsOtherLeaves && rowLength !== undefined) {
+    const remedy = `If they are not, undo the import and ${passing('column', wording)}.`;
+    warnings.push(`the tree had no row length, so its earlier leaves may not be hashes of rows. ${remedy}`);
+  }
+  return warnings;
 }
 
 /** Returns the row length to declare, which must be `required` unless that is null. */
