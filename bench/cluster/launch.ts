@@ -2,7 +2,7 @@
 import { mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Client } from 'pg';
-import { freePortBlock, ZkraftError } from '../../src/common/index.ts';
+import { isPortFree, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../../src/config/index.ts';
 import { type ClusterOptions, launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
@@ -44,6 +44,17 @@ export const RAFT_TIMEOUT_MS = DEFAULT_SETTINGS['coordinator.raft.election_timeo
  */
 const PORTS = { first: 21_000, last: 30_000, block: 60 } as const;
 
+/** Returns the first port of a free block, which it tries at random. */
+async function freePortBlock(): Promise<number> {
+  const { first, last, block } = PORTS;
+  for (let tries = 0; tries < 200; tries += 1) {
+    const from = first + block * Math.floor((Math.random() * (last - first)) / block);
+    const free = await Promise.all(Array.from({ length: block }, (_, i) => isPortFree(from + i)));
+    if (free.every(Boolean)) return from;
+  }
+  throw new ZkraftError('port_in_use', `no block of ${block} consecutive free ports between ${first} and ${last}`);
+}
+
 /** Runs `body` on a new cluster in the work directory, and then stops the cluster. */
 export async function withCluster<Result>(
   { depths, workerThreads, settings, prepare, reusedKeysDir }: ClusterShape,
@@ -53,19 +64,13 @@ export async function withCluster<Result>(
   onProgress(0, 'starting the cluster');
   const dir = await mkdtemp(join(workDir, 'cluster-'));
   await prepare?.(dir);
-  const first = await freePortBlock(PORTS.first, PORTS.last, PORTS.block);
-  if (first === undefined) {
-    throw new ZkraftError(
-      'port_in_use',
-      `no block of ${PORTS.block} consecutive free ports between ${PORTS.first} and ${PORTS.last}`,
-    );
-  }
+  const first = await freePortBlock();
   const cluster = await launchCluster({
     dir,
     workers: workerThreads === undefined ? 0 : 1,
     workerConcurrency: workerThreads ?? 1,
     depths,
-    ...(reusedKeysDir !== undefined && { reusedKeysDir }),
+    reusedKeysDir,
     main,
     signal,
     onProgress: () => {},

@@ -22,7 +22,10 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { describePostgresBinaries, downloadPath } from '../../src/dev/postgres/binaries.ts';
+import { FETCHED } from '../../src/deploy/postgres-programs.ts';
+import { canEnter, chooseAccount } from '../../src/dev/postgres/account.ts';
+import { describePostgresBinaries } from '../../src/dev/postgres/binaries.ts';
+import { openSystemRoot } from '../../src/dev/postgres/layout.ts';
 import { run, unpackPackages } from './debian-packages.ts';
 
 const CONDA_PACKAGE = 'postgresql=18';
@@ -40,6 +43,16 @@ done
 export LD_LIBRARY_PATH
 exec "$root"/usr/lib/postgresql/*/bin/"$(basename "$0")" "$@"
 `;
+
+/** Returns the path at which to install PostgreSQL, which the server's account can access. */
+function downloadPath(): string {
+  const [here = '', shared = ''] = FETCHED;
+  const account = chooseAccount(undefined);
+  mkdirSync(dirname(here), { recursive: true });
+  if (!account.switchesUser || canEnter(account, dirname(here))) return here;
+  openSystemRoot();
+  return shared;
+}
 
 /** Downloads PostgreSQL unless usable binaries exist. Data already in `dir` may require a particular major version. */
 export async function ensurePostgres(dir?: string): Promise<void> {

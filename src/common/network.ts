@@ -56,19 +56,6 @@ export function isPortFree(port: number): Promise<boolean> {
   });
 }
 
-/**
- * Searches for a block of `count` consecutive free ports. Each attempt tests a block that starts at a random port
- * between `first` and `last`. Returns the first port of the block, or undefined after 200 failed attempts.
- */
-export async function freePortBlock(first: number, last: number, count: number): Promise<number | undefined> {
-  for (let tries = 0; tries < 200; tries += 1) {
-    const from = first + count * Math.floor((Math.random() * (last - first)) / count);
-    const free = await Promise.all(Array.from({ length: count }, (_, i) => isPortFree(from + i)));
-    if (free.every(Boolean)) return from;
-  }
-  return undefined;
-}
-
 /** Returns the first of the largest groups of connections. There must be at least one group. */
 export const largestOf = <T extends { readonly size: number }>(groups: Iterable<T>): T =>
   [...groups].reduce((most, group) => (group.size > most.size ? group : most));

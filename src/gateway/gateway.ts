@@ -86,7 +86,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     processRoutes: false,
     isLocal: !hasKeys && trustProxy.length === 0,
     trustProxy,
-    ...(options.tls ? { tls: options.tls } : {}),
+    tls: options.tls,
     bodyLimitBytes: options['server.body_limit_bytes'],
     requestTimeoutMs: options['server.read_timeout'],
     writeTimeoutMs: options['server.write_timeout'],

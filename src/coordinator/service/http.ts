@@ -58,8 +58,8 @@ export function createStatusHttp(options: StatusHttpOptions): HttpServer {
     service: 'coordinator',
     isLocal: options.isLocal,
     bodyLimitBytes: 1_024,
-    ...(registry === undefined ? {} : { registry }),
-    ...(metricsPath === undefined ? {} : { metricsPath }),
+    registry,
+    metricsPath,
   });
   const database = createPing(options.store);
 

@@ -7,12 +7,11 @@
  */
 
 import { execFileSync } from 'node:child_process';
-import { mkdirSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { ZkraftError } from '../../common/index.ts';
-import { binDirectories, FETCHED, installServer, MAJOR_MIN, PROBE_MS } from '../../deploy/postgres-programs.ts';
-import { type Account, canEnter, chooseAccount, spawnIdentity, USE_ANOTHER_DATABASE } from './account.ts';
-import { chooseLayout, dataMajor, openSystemRoot, readLayoutRecord } from './layout.ts';
+import { binDirectories, installServer, MAJOR_MIN, PROBE_MS } from '../../deploy/postgres-programs.ts';
+import { type Account, chooseAccount, spawnIdentity, USE_ANOTHER_DATABASE } from './account.ts';
+import { chooseLayout, dataMajor, readLayoutRecord } from './layout.ts';
 
 export interface Binaries {
   readonly bin: string;
@@ -27,19 +26,6 @@ export interface BinaryQuery {
   readonly dataMajor: number | undefined;
   /** If set, the only directory to search. */
   readonly binDir?: string | undefined;
-}
-
-/**
- * Returns the path at which `npm run postgres` should install PostgreSQL. The path is accessible to the server's
- * account.
- */
-export function downloadPath(): string {
-  const [here = '', shared = ''] = FETCHED;
-  const account = chooseAccount(undefined);
-  mkdirSync(dirname(here), { recursive: true });
-  if (!account.switchesUser || canEnter(account, dirname(here))) return here;
-  openSystemRoot();
-  return shared;
 }
 
 /**

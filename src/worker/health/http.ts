@@ -32,8 +32,8 @@ export function createWorkerHttp(options: WorkerHttpOptions): HttpServer {
     logger,
     service: 'worker',
     isLocal,
-    ...(registry === undefined ? {} : { registry }),
-    ...(metricsPath === undefined ? {} : { metricsPath }),
+    registry,
+    metricsPath,
     bodyLimitBytes: 1024,
   });
   const describe = () => {
