@@ -74,7 +74,7 @@ export function describeLocalNetwork(
       assert.deepEqual(await taskIds('admin tasks'), [id]);
       assert.match(
         (await run(`admin tasks show ${id?.slice(0, 8)}`)).stdout,
-        new RegExp(`^task +${id}.*${shown.json().circuit_version}`, 's'),
+        new RegExp(`^Task +${id}.*${shown.json().circuit_version}`, 's'),
       );
       const keys = await run('admin encryption status', { ZKRAFT_ENCRYPTION_KEY: 'a'.repeat(64) });
       assert.match(keys.stderr, /^Using the /);

@@ -7,7 +7,7 @@ import { argument, numberOption, parseTimeFlag, stringOption, usageError } from 
 import { auditIdentity } from '../../framework/process-info.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { withDatabaseSettings } from '../../shared/network/network.ts';
-import { timingsText } from '../../shared/network/task-view.ts';
+import { taskFacts } from '../../shared/network/task-view.ts';
 import { databaseFlags, withStore } from './database.ts';
 import { requeueAll, totalsJson, totalsLines } from './requeue.ts';
 
@@ -64,19 +64,10 @@ const show = defineCommand(
       return requireTask((await store.control.taskHistory(id)) ?? (await store.batches.findBatch(undefined, id)), id);
     });
     if ('task' in found) return terminal.result({ success: true, ...historyJson(found) }, historyLines(found));
-    const { id, status, circuit_id, owner, counts, failure, estimate, waiting_reason } = found;
-    const lines = facts({
-      batch: id,
-      status,
-      circuit: circuit_id,
-      owner,
-      ...counts,
-      rate: estimate && `${estimate.proofsPerSecond} proofs/s`,
-      'estimated end': estimate?.completionAt.toISOString(),
-      waiting: waiting_reason,
-      'first error': failure?.message,
-    });
-    terminal.result({ success: true, batch: batchJson(found) }, lines);
+    const { id, circuit_id, owner, failure } = found;
+    const batch = batchJson(found);
+    const view = { ...batch, task_id: id, batch_id: null, circuit_id, error: failure?.message, code: failure?.code };
+    terminal.result({ success: true, batch }, facts({ ...taskFacts(view), Owner: owner }));
   },
 );
 
@@ -299,22 +290,13 @@ function historyLines({ task, cancelRequestId, events }: TaskHistory): string[] 
     rows.push([task.cancel_requested_at.getTime(), 'cancel_requested', '', '', detail]);
   }
   return [
-    ...table(undefined, [
-      ['task', task.id],
-      ...(task.batch_id === null ? [] : [['batch', `${task.batch_id}, position ${task.position}`]]),
-      ['status', statusOf(task)],
-      ['circuit', task.circuit_id],
-      ['version', task.circuit_digest],
-      ['payload', JSON.stringify(task.payload)],
-      ...(task.trees ?? []).map(({ id, version }) => ['tree', `${id}, version ${version}`]),
-      ['owner', task.owner],
-      ['priority', String(task.priority)],
-      ...(task.trace_id === undefined ? [] : [['trace', task.trace_id]]),
-      ...(task.timings_ms === undefined ? [] : [['time', timingsText(task.timings_ms)]]),
-      ...(task.proving_seconds === undefined ? [] : [['usage', `${task.proving_seconds} s of proving`]]),
-      ...(task.resubmitted_from === null ? [] : [['resubmitted from', task.resubmitted_from]]),
-      ...(task.resubmitted_as ?? []).map((id) => ['resubmitted as', id]),
-    ]),
+    ...facts({
+      ...taskFacts({ ...taskJson(task), position: task.position, submission_request_id: task.request_id }),
+      'Resubmitted as': task.resubmitted_as?.join(', '),
+      Owner: task.owner,
+      Priority: task.priority,
+      Payload: JSON.stringify(task.payload),
+    }),
     '',
     ...table(
       ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'DETAIL'],

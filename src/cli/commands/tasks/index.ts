@@ -6,17 +6,12 @@ import { parentCommand } from '../../framework/command.ts';
 import { argument, PAGE_OPTIONS, stringOption } from '../../framework/options.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
-import { timingsText } from '../../shared/network/task-view.ts';
+import { metadataText, taskFacts } from '../../shared/network/task-view.ts';
 import { exportTasks } from './export.ts';
 import { FILTER_OPTIONS, filtersOf } from './filters.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
-
-const metadataText = ({ metadata = {} }: Pick<TaskOrBatch, 'metadata'>): string =>
-  Object.entries(metadata)
-    .map(([key, value]) => `${key}=${value}`)
-    .join(', ');
 
 const taskArgument = (yargs: Argv<object>) =>
   gatewayFlags(yargs).positional('id', argument('ID of a task or batch, or at least its first 8 characters'));
@@ -150,35 +145,7 @@ export const tasks = parentCommand(
 
 /** Formats the fields that a task or batch has, followed by the events of a task. */
 function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[] {
-  const isCancelling = task.cancel_requested_at !== undefined && task.completed_at === undefined;
-  const lines = facts({
-    [task.size === undefined ? 'Task' : 'Batch']: task.task_id,
-    Status: isCancelling ? `${task.status}, cancellation requested` : task.status,
-    Error: task.error && `${task.error} [${task.code}${task.fault ? `, ${task.fault} fault` : ''}]`,
-    Waiting: task.waiting_reason,
-    Items: Object.entries(task.counts ?? {})
-      .filter(([, count]) => count !== 0)
-      .map(([status, count]) => `${count} ${status}`)
-      .join(', '),
-    Rate: task.proofs_per_second && `${task.proofs_per_second} proofs/s`,
-    'Estimated end': task.estimated_completion_at,
-    'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
-    Circuit: task.circuit_id,
-    'Circuit version': task.circuit_version,
-    Tree: (task.tree_id ? [task] : task.trees)?.map((tree) => `${tree.tree_id}, version ${tree.version}`).join('; '),
-    Metadata: metadataText(task),
-    Submitted: task.created_at,
-    Request: task.submission_request_id,
-    Trace: task.trace_id,
-    Finished: task.completed_at,
-    Time: task.timings_ms && timingsText(task.timings_ms),
-    Usage: task.proving_seconds === undefined ? undefined : `${task.proving_seconds} s of proving`,
-    'Public signals': Object.entries(task.named_public_signals ?? {})
-      .map(([name, value]) => `${name} = ${value}`)
-      .join(', '),
-    'Resubmitted from': task.resubmitted_from,
-    'Resubmitted as': history?.resubmitted_as.join(', '),
-  });
+  const lines = facts({ ...taskFacts(task), 'Resubmitted as': history?.resubmitted_as.join(', ') });
   if (history === undefined) return lines;
   const events = history.events.map((e) => [e.at, e.kind, e.attempt, e.worker_id, e.error]);
   return [...lines, '', ...table(['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'], events)];
