@@ -13,69 +13,59 @@ import {
 import { RELIABILITY } from '../../src/coordinator/scheduler/policy.ts';
 import { WorkerIndex } from '../../src/coordinator/scheduler/worker-index.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
-import { type SimulatedOwner, Simulation, WORKER_BYTES } from './scheduler-simulation.ts';
+import { KEY_BYTES, MINUTE, type Network, PROOF_BYTES, SECOND, scenario, times } from './simulation/network.ts';
+import { Owner } from './simulation/owner.ts';
 
-const ENDLESS = 1e9;
+/** More tasks than any scenario finishes. */
+const BACKLOG = 5_000;
+/** A worker that is too small for a proof of `LARGE`. */
+const SMALL = { memoryBytes: KEY_BYTES + PROOF_BYTES };
+const LARGE = { proofBytes: 2 * PROOF_BYTES };
 
-const owner = (name: string, fields: Partial<SimulatedOwner> = {}): SimulatedOwner => {
-  const proofMs = fields.proofMs ?? 200;
-  return { name, weight: 1, priority: 0, proofMs, claimedMs: proofMs, proofBytes: 1, ...fields };
-};
-
-/** Finishes chunks until `isDone` returns true, and returns their number. */
-async function runUntil(simulation: Simulation, isDone: () => boolean): Promise<number> {
-  for (let chunks = 0; chunks < 5_000; chunks++) {
-    while ((await simulation.schedule()) > 0);
-    if (isDone()) return chunks;
-    simulation.finishNext();
-  }
-  return assert.fail(`the condition never held: ${isDone}`);
+/** Asserts that in the next `ms`, the proving time of `a` is within 10% of `expected` times that of `b`. */
+async function assertShares(network: Network, a: Owner, b: Owner, ms: number, expected: number): Promise<void> {
+  const [aMs, bMs] = [a.provingMs, b.provingMs];
+  await network.clock.sleep(ms);
+  const ratio = (a.provingMs - aMs) / (b.provingMs - bMs);
+  assert.ok(Math.abs(ratio / expected - 1) < 0.1, `${ratio} is not within 10% of ${expected}`);
 }
-
-/** Runs for `ms` and returns the ratio of the proving time of owners a and b in that time. */
-async function ratioOver(simulation: Simulation, ms: number): Promise<number> {
-  const times = () => ['a', 'b'].map((name) => simulation.progressOf(name).provingMs) as [number, number];
-  const [[a, b], endMs] = [times(), simulation.nowMs + ms];
-  await runUntil(simulation, () => simulation.nowMs >= endMs);
-  return (times()[0] - a) / (times()[1] - b);
-}
-
-const assertNear = (actual: number, expected: number): void =>
-  assert.ok(Math.abs(actual / expected - 1) < 0.1, `${actual} is not within 10% of ${expected}`);
 
 describe('fair queuing', () => {
-  const workers = { count: 2, slots: 2, chunkMax: 128 };
+  scenario(
+    "a single task gets the next free slot, despite another owner's urgent backlog [mutant:owners-unfair]",
+    async (network) => {
+      const workers = await network.join(...times(2, { slots: 2 }));
+      new Owner(network, 'a', { priority: 9 }).submit(BACKLOG);
+      const b = new Owner(network, 'b', { priority: 0 });
+      for (let task = 1; task <= 3; task++) {
+        await network.clock.sleep(10 * SECOND);
+        for (const { assignments } of workers) assignments.length = 0;
+        await network.finish(b.submit(1).tasks, MINUTE);
+        const [next] = workers.flatMap(({ assignments }) => assignments).sort((x, y) => x.atMs - y.atMs);
+        assert.equal(next?.owner, 'b');
+      }
+    },
+  );
 
-  test("a single task gets the next free slot, despite another owner's urgent backlog [mutant:owners-unfair]", async () => {
-    const simulation = new Simulation([owner('a', { priority: 9 }), owner('b')], workers);
-    simulation.submit('a', ENDLESS);
-    for (let task = 1; task <= 3; task++) {
-      await ratioOver(simulation, 10_000);
-      simulation.submit('b', 1);
-      assert.equal(await runUntil(simulation, () => simulation.progressOf('b').leased === task), 1);
-    }
-  });
-
-  for (const [title, a, b] of [
-    ['circuits of very different cost', { weight: 3 }, { proofMs: 3_000, priority: 9 }],
-    ['a circuit that claims to be much faster than it is', { weight: 3 }, { proofMs: 500, claimedMs: 20 }],
+  for (const [title, spec] of [
+    ['circuits of very different cost', { proofMs: 3_000, priority: 9 }],
+    ['a circuit that claims to be much faster than it is', { proofMs: 500, claimedMs: 60 }],
   ] as const) {
-    test(`proving time follows the weights with ${title}`, async () => {
-      const simulation = new Simulation([owner('a', a), owner('b', b)], { ...workers, chunkMax: 16 });
-      for (const name of ['a', 'b']) simulation.submit(name, ENDLESS);
-      assertNear(await ratioOver(simulation, 200_000), 3);
+    scenario(`proving time follows the weights with ${title}`, async (network) => {
+      await network.join(...times(2, { slots: 2, chunkMax: 16 }));
+      const [a, b] = [new Owner(network, 'a', { weight: 3 }), new Owner(network, 'b', spec)];
+      await assertShares(network, a.submit(BACKLOG), b.submit(BACKLOG), 200 * SECOND, 3);
     });
   }
 
-  test('an owner earns no credit while it is idle', async () => {
-    const simulation = new Simulation([owner('a'), owner('b')], workers);
-    simulation.submit('b', 1);
-    simulation.submit('a', ENDLESS);
-    await ratioOver(simulation, 30_000);
-    simulation.submit('b', ENDLESS);
+  scenario('an owner earns no credit while it is idle', async (network) => {
+    await network.join(...times(2, { slots: 2 }));
+    const [a, b] = [new Owner(network, 'a').submit(BACKLOG), new Owner(network, 'b').submit(1)];
+    await network.clock.sleep(30 * SECOND);
+    b.submit(BACKLOG);
     // Let the chunks that were running before b's submission finish.
-    await ratioOver(simulation, 4_000);
-    assertNear(await ratioOver(simulation, 50_000), 1);
+    await network.clock.sleep(4 * SECOND);
+    await assertShares(network, a, b, 50 * SECOND, 1);
   });
 
   test('an owner whose tasks cannot use the free slots earns only a limited credit', () => {
@@ -101,42 +91,38 @@ describe('fair queuing', () => {
     assert.equal(queue.next(1)[0]?.owner, 'waiting');
   });
 
-  test("a task that needs a whole worker is not starved by another owner's small tasks, and does not starve them", async () => {
-    const owners = [owner('a', { proofBytes: WORKER_BYTES - 1, proofMs: 2_000 }), owner('b', { proofMs: 700 })];
-    const simulation = new Simulation(owners, { count: 1, slots: 4, chunkMax: 1 });
-    simulation.submit('b', ENDLESS);
-    await ratioOver(simulation, 5_000);
-    simulation.submit('a', ENDLESS);
-    assertNear(await ratioOver(simulation, 200_000), 1);
+  scenario(
+    "a task that needs a whole worker is not starved by another owner's small tasks, and does not starve them",
+    async (network) => {
+      await network.join({ slots: 4, chunkMax: 1, memoryBytes: KEY_BYTES + 4 * PROOF_BYTES });
+      const a = new Owner(network, 'a', { proofBytes: 4 * PROOF_BYTES, proofMs: 2_000 });
+      const b = new Owner(network, 'b', { proofMs: 700 }).submit(BACKLOG);
+      await network.clock.sleep(5 * SECOND);
+      await assertShares(network, a.submit(BACKLOG), b, 200 * SECOND, 1);
+    },
+  );
+
+  scenario('a slot that no task can use causes no queries, and is used once a task fits', async (network) => {
+    await network.stopPolling();
+    const [small, large] = await network.join({ ...SMALL, chunkMax: 1 }, { chunkMax: 1 });
+    for (let i = 0; i < 20; i++) new Owner(network, `large-${i}`, { ...LARGE, proofMs: 20 }).submit(100);
+    await network.clock.sleep(SECOND);
+    network.store.queries = large.assignments.length = 0;
+    await network.clock.sleep(10 * SECOND);
+    const [{ queries }, chunks] = [network.store, large.assignments.length];
+    // Each heartbeat of the idle worker costs two queries for each owner.
+    assert.ok(chunks > 100 && queries <= chunks + 2 * 2 * 20, `${queries} queries for ${chunks} chunks`);
+    new Owner(network, 'small').submit(1);
+    await network.until(() => small.assignments.length === 1, 100);
   });
 
-  test('a slot that no task can use causes no queries, and is used once a task fits', async () => {
-    const large = Array.from({ length: 20 }, (_, i) => owner(`large-${i}`, { proofBytes: 100, proofMs: 1_000 }));
-    const simulation = new Simulation([...large, owner('small')], {
-      count: 2,
-      slots: 1,
-      chunkMax: 1,
-      memoryBytes: [50],
-    });
-    for (const { name } of large) simulation.submit(name, ENDLESS);
-    await runUntil(simulation, () => true);
-    const { queries } = simulation;
-    const chunks = await runUntil(simulation, () => simulation.nowMs >= 10_000);
-    assert.ok(simulation.queries - queries <= chunks, `${simulation.queries - queries} queries for ${chunks} chunks`);
-    simulation.submit('small', 1);
-    assert.equal(await runUntil(simulation, () => simulation.progressOf('small').leased === 1), 0);
-  });
-
-  test('the other slots stay in use after a worker with an unusable slot leaves', async () => {
-    const simulation = new Simulation([owner('a', { proofBytes: 100 })], {
-      ...workers,
-      chunkMax: 1,
-      memoryBytes: [50],
-    });
-    simulation.submit('a', ENDLESS);
-    await runUntil(simulation, () => true);
-    simulation.removeWorker('worker-0');
-    assert.equal(await runUntil(simulation, () => simulation.progressOf('a').leased === 12), 10);
+  scenario('the other slots stay in use after a worker with an unusable slot leaves', async (network) => {
+    const [small] = await network.join({ ...SMALL, slots: 2 }, { slots: 2, chunkMax: 1 });
+    const { tasks } = new Owner(network, 'a', { ...LARGE, proofMs: 2_000 }).submit(12);
+    await network.clock.sleep(SECOND);
+    small.stop(0);
+    // One slot would take 24 s.
+    await network.finish(tasks, 13 * SECOND);
   });
 });
 

@@ -10,56 +10,58 @@ import {
   tasksOf,
   type WorkerLimits,
 } from '../../src/coordinator/state/index.ts';
-import { type SimulatedOwner, Simulation } from './scheduler-simulation.ts';
+import { Network, SECOND, scenario, times } from './simulation/network.ts';
+import { Owner } from './simulation/owner.ts';
 
-const ENDLESS = 1e9;
+/** More tasks than any scenario finishes. */
+const BACKLOG = 3_000;
+const DEDICATED = { isDedicated: true };
 
-const owner = (name: string, fields: Partial<SimulatedOwner> = {}): SimulatedOwner => ({
-  ...{ name, weight: 1, priority: 0, proofMs: 200, claimedMs: 200, proofBytes: 1 },
-  ...fields,
-});
+/** Returns the specs of shared workers, or of workers that are limited to `owners`. */
+const workersFor = (count: number, ...owners: string[]) =>
+  times(count, { chunkMax: 4, invitation: owners.join(), ...(owners.length > 0 && { limits: { owners } }) });
 
-/** Gives each owner an endless backlog, and finishes a number of chunks. */
-async function run(simulation: Simulation, owners: readonly string[], chunks: number): Promise<void> {
-  for (const name of owners) simulation.submit(name, ENDLESS);
-  for (let chunk = 0; chunk < chunks; chunk++) {
-    while ((await simulation.schedule()) > 0);
-    simulation.finishNext();
-  }
-}
-
-test('the few eligible workers are found among hundreds, and no task reaches another worker [mutant:dedicated-task-on-shared-worker]', async () => {
-  const owners = [owner('team', { isDedicated: true }), owner('public'), owner('idle')];
-  const limits = (i: number) => (i < 200 ? { owners: ['idle'] } : i >= 298 ? { owners: ['team'] } : undefined);
-  const simulation = new Simulation(owners, { count: 300, slots: 1, chunkMax: 4, limits });
-  await run(simulation, ['team', 'public'], 300);
-  const range = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => `worker-${from + i}`);
-  assert.deepEqual(simulation.workersOf('team'), range(298, 300));
-  assert.deepEqual(simulation.workersOf('public'), range(200, 298));
-});
+scenario(
+  'the few eligible workers are found among hundreds, and no task reaches another worker [mutant:dedicated-task-on-shared-worker]',
+  async (network) => {
+    await network.join(...workersFor(200, 'idle'), ...workersFor(98), ...workersFor(2, 'team'));
+    const [team, others] = [new Owner(network, 'team', DEDICATED), new Owner(network, 'public')];
+    for (const owner of [team, others]) owner.submit(BACKLOG);
+    await network.clock.sleep(2 * SECOND);
+    assert.deepEqual(team.workers, [298, 299]);
+    assert.deepEqual(
+      others.workers,
+      Array.from({ length: 98 }, (_, i) => 200 + i),
+    );
+  },
+);
 
 test('a dedicated owner without a worker and an idle limited worker cost the other owners no slot and almost no query', async () => {
-  const measure = async (backlogged: readonly string[], count: number) => {
-    const owners = [owner('team', { isDedicated: true }), owner('a'), owner('b')];
-    const limits = (i: number) => (i === 2 ? { owners: ['absent'] } : undefined);
-    const simulation = new Simulation(owners, { count, slots: 1, chunkMax: 4, limits });
-    await run(simulation, backlogged, 100);
-    return { leased: owners.map(({ name }) => simulation.progressOf(name).leased), queries: simulation.queries };
-  };
-  const [alone, beside] = [await measure(['a', 'b'], 2), await measure(['team', 'a', 'b'], 3)];
-  assert.deepEqual(beside.leased, alone.leased);
+  const measure = (extra: number) =>
+    Network.run(async (network) => {
+      await network.stopPolling();
+      await network.join(...workersFor(2), ...workersFor(extra, 'absent'));
+      new Owner(network, 'team', DEDICATED).submit(extra * BACKLOG);
+      const owners = ['a', 'b'].map((name) => new Owner(network, name).submit(BACKLOG));
+      await network.clock.sleep(40 * SECOND);
+      return { completed: owners.map(({ completed }) => completed), queries: network.store.queries };
+    });
+  const [alone, beside] = [await measure(0), await measure(1)];
+  assert.deepEqual(beside.completed, alone.completed);
   assert.ok(beside.queries <= alone.queries + 2, `${beside.queries} queries instead of ${alone.queries}`);
 });
 
-test('owners take turns on their limited workers, without disturbing the weights on the shared workers', async () => {
-  const dedicated = ['x', 'y'].map((name) => owner(name, { isDedicated: true }));
-  const owners = [...dedicated, owner('a', { weight: 3 }), owner('b')];
-  const limits = (i: number) => (i < 2 ? undefined : { owners: ['x', 'y'] });
-  const simulation = new Simulation(owners, { count: 12, slots: 1, chunkMax: 4, limits });
-  await run(simulation, ['x', 'y', 'a', 'b'], 1_800);
-  const [x = 0, y = 0, a = 0, b = 0] = owners.map(({ name }) => simulation.progressOf(name).provingMs);
-  assert.ok(Math.abs(x / y - 1) < 0.1 && Math.abs(a / b / 3 - 1) < 0.1, String([x, y, a, b]));
-});
+scenario(
+  'owners take turns on their limited workers, without disturbing the weights on the shared workers',
+  async (network) => {
+    await network.join(...workersFor(2), ...workersFor(10, 'x', 'y'));
+    const specs = Object.entries({ x: DEDICATED, y: DEDICATED, a: { weight: 3 }, b: {} });
+    const owners = specs.map(([name, spec]) => new Owner(network, name, spec).submit(BACKLOG));
+    await network.clock.sleep(100 * SECOND);
+    const [x = 0, y = 0, a = 0, b = 0] = owners.map(({ provingMs }) => provingMs);
+    assert.ok(Math.abs(x / y - 1) < 0.1 && Math.abs(a / b / 3 - 1) < 0.1, String([x, y, a, b]));
+  },
+);
 
 /** Returns a state machine in which the worker `w` has joined with an invitation that has `limits`. */
 function joinedWith(limits: WorkerLimits) {

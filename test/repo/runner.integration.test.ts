@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
-import { mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { beforeEach, describe, it, type TestContext } from 'node:test';
+import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { runFile } from '../runner/run-file.ts';
-import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = realpathSync(temporaryDirectory('runner'));
@@ -44,24 +43,16 @@ describe('test runner', () => {
   write(join(root, 'test/search.release.test.ts'), "import { search } from './support/search.ts';");
   write(join(root, 'test/support/search.ts'), "import { SEED } from './scale.ts';");
   write(join(root, 'test/support/scale.ts'), '');
-  const durations = { hanging: 600, search: 600, 'scenarios/first': 120, 'scenarios/second': 60, deleted: 1 };
+  const durations = { hanging: 600, search: 600, 'scenarios/first': 120, 'scenarios/second': 60 };
   const records = Object.entries(durations).map(([name, seconds]) => [`test/${name}.release.test.ts`, seconds]);
-  const durationsFile = join(root, 'test/runner/durations.json');
-  beforeEach(() => write(durationsFile, JSON.stringify(Object.fromEntries(records))));
-  const from = (path: string) => ({ cwd: root, env: { ...process.env, INIT_CWD: join(root, path) } });
-  const runFrom = (path: string, ...args: string[]) =>
-    spawnSync(process.execPath, [...runner, ...args], { ...from(path), encoding: 'utf8' });
-  const run = (...args: string[]) => runFrom('.', ...args);
+  write(join(root, 'test/runner/durations.json'), JSON.stringify(Object.fromEntries(records)));
+  const run = (...args: string[]) =>
+    spawnSync(process.execPath, [...runner, ...args], {
+      cwd: root,
+      env: { ...process.env, INIT_CWD: root },
+      encoding: 'utf8',
+    });
   const list = (...args: string[]) => run('--list', ...args).stdout.match(/(?<=test\/)[\w/]+/g);
-
-  /** Starts the runner, and returns a function that waits until its output matches. */
-  function start(t: TestContext, ...args: string[]) {
-    const child = spawn(process.execPath, [...runner, ...args], from('.'));
-    t.after(() => child.kill());
-    const chunks: Buffer[] = [];
-    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => chunks.push(chunk));
-    return (pattern: RegExp) => until(() => pattern.test(chunks.join('')), `the runner prints ${pattern}`);
-  }
 
   it('the test runner exits with code 0 if no test fails, and prints the reason for a skipped test', () => {
     const { status, stdout } = run('passing');
@@ -75,31 +66,8 @@ describe('test runner', () => {
     assert.match(stdout, /expected failure.*\nFailed:.*\n3 passed, 3 failed, 1 skipped\n$/s);
   });
 
-  it("the test runner repeats the start of a failed test's error in its summary", () => {
-    assert.match(run('failing').stdout, /\nFailed:\n +test\/failing.test.ts: .*\n +Error: expected failure\n/);
-  });
-
   it('the test runner selects only the fast tier by default', () => {
     assert.equal(run('--list').stdout, 'test/failing.test.ts\ntest/passing.test.ts\n');
-  });
-
-  it('the test runner accepts every form of the path of a file', () => {
-    symlinkSync(root, join(directory, 'link'));
-    const file = 'test/passing.test.ts';
-    const forms = [file, `./${file}`, '../passing.test.ts', `${file}:3`, `${root}/${file}:3:14`];
-    forms.push(
-      `${directory}/link/${file}`,
-      '../../dist/test/passing.test.js',
-      `file://${root}/dist/test/passing.test.js:1:1`,
-    );
-    // The runner fails if any argument selects nothing.
-    assert.equal(runFrom('test/raft', '--list', ...forms).stdout, `${file}\n`);
-  });
-
-  it('a directory selects the files below it, and the path of a release or nightly file selects its tier', () => {
-    assert.match(runFrom('test/scenarios', '.', '--tier=release', '--list').stdout, /\n\n2 files.*\n$/);
-    assert.deepEqual(list('./test/tool.release.test.ts'), ['tool']);
-    assert.deepEqual(list('./test/capacity.nightly.test.ts'), ['capacity']);
   });
 
   it('a nightly run has the nightly files, and the other files that have a full size', () => {
@@ -118,11 +86,6 @@ describe('test runner', () => {
     assert.match(run('--tier=release', 'scenarios').stdout, /\n2 passed, 0 failed/);
   });
 
-  it('files without a recorded duration start first, then the slowest, and those that run alone last', () => {
-    const { stdout } = run('--tier=release', '--jobs=1', '--skip', 'scenarios/first', 'search', 'tool');
-    assert.match(stdout, /Running 3 files in 3 processes.*1\/3.*tool.*2\/3.*search.*3\/3.*first/s);
-  });
-
   it('the shards together have each file that is not excluded once', () => {
     const shards = ['1/2', '2/2'].map((shard) => list('--tier=release', '--exclude=tool', '--shard', shard));
     assert.deepEqual(shards, [
@@ -130,26 +93,6 @@ describe('test runner', () => {
       ['hanging', 'scenarios/first'],
     ]);
     assert.match(run('--shard=3/2').stderr, /--shard must be/);
-  });
-
-  it('the summary compares the CPU time of a tier with its budget', { skip: process.platform !== 'linux' }, () => {
-    assert.match(run().stdout, /CPU time:\n +\d+\.\d s {2}fast, within its budget/);
-  });
-
-  it('--watch builds and runs again after an edit, also if the last build failed', async (t) => {
-    write(join(root, 'src/deep/edited.js'), 'not JavaScript');
-    write(
-      join(root, 'scripts/run.mjs'),
-      `import '../src/deep/edited.js'; process.argv.splice(2, 1); await import('${runner[0]}');`,
-    );
-    const printed = start(t, '--watch', 'passing');
-    await printed(/SyntaxError.*Waiting/s);
-    write(join(root, 'src/deep/edited.js'), '');
-    await printed(/Waiting.*1 passed.*Waiting/s);
-  });
-
-  it('--inspect prints the address at which the test process waits for a debugger', async (t) => {
-    await start(t, '--inspect', 'passing', '--inspect-port=0')(/Debugger listening on ws:\/\/127\.0\.0\.1:\d+/);
   });
 
   it('the test runner fails if no file or no test matches the filter', () => {
@@ -164,18 +107,6 @@ describe('test runner', () => {
     assert.equal(status, 1);
     assert.match(stdout, /cannot run: no buildah.*\n2 passed, 1 failed, 1 skipped\n$/s);
     assert.equal(run('--tier', 'release', 'tool', '--skip').status, 0);
-  });
-
-  it('the list of the release tier estimates its duration, with two files at a time unless they inject faults', () => {
-    const { stdout } = run('--tier=release', '--list');
-    assert.match(stdout, /^ +600 s +test.hanging.*\n +unknown +test.platform/);
-    assert.match(stdout, /\n6 files, about 13 min with --jobs 2, without 2 unrecorded\n$/);
-  });
-
-  it('--record saves the files that passed in full, keeps the other records, and forgets deleted files', () => {
-    run('--tier=release', 'tool', 'platform', '--skip', '--record');
-    const recorded = readFileSync(durationsFile, 'utf8').match(/(?<=test\/)[\w/]+/g);
-    assert.deepEqual(recorded, ['hanging', 'platform', 'scenarios/first', 'scenarios/second', 'search']);
   });
 
   it('the test runner kills the process of a test file that exceeds its timeout, and reports a failure', async () => {

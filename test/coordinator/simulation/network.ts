@@ -119,6 +119,7 @@ export class Network {
   /** The slot time that passed while tasks were waiting: `idle`, or by the way in which its attempt ended. */
   readonly slotMs = new Map<string, number>();
   readonly random: SeededRandom;
+  #limits = LIMITS;
   readonly service: CoordinatorServiceServer;
   readonly #log = new SimulatedLog(this.clock);
   readonly #shared = {
@@ -177,13 +178,19 @@ export class Network {
       store,
       validator: this.validator,
       busyMs: () => 0,
-      limits: LIMITS,
+      limits: this.#limits,
       clock: new DatabaseClock(store.time),
       random: () => this.random.below(1_000) / 1_000,
     });
     await leader.start();
     const reports = new Reports({ ...shared, ...leader, validator: this.validator as never });
     this.#leader = Object.assign(leader, { replica: shared.replica, reports });
+  }
+
+  /** Elects a leader that does not poll the queue, so that its queries are those that events cause. */
+  stopPolling(): Promise<void> {
+    this.#limits = { ...LIMITS, 'coordinator.poll_interval': 60 * MINUTE };
+    return this.elect();
   }
 
   /**

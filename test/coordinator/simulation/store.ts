@@ -27,6 +27,12 @@ export interface SimulatedTask {
   onEnded?: () => void;
 }
 
+export interface OwnerTerms {
+  readonly weight?: number;
+  readonly priority?: number;
+  readonly isDedicated?: boolean;
+}
+
 const QUERY_MS = 2;
 /** A slow write of the status saves the time to describe 1,000 workers every second. */
 const STATUS_WRITE_MS = 60_000;
@@ -53,6 +59,9 @@ export class SimulatedStore implements SchedulingStore {
   readonly tasks = new Map<string, SimulatedTask>();
   readonly unfinished = new Set<SimulatedTask>();
   readonly versions = new Map<string, ScheduledVersion>();
+  readonly terms = new Map<string, OwnerTerms>();
+  /** Number of queries for ready tasks. */
+  queries = 0;
   readonly workerRequests = new FakeWorkerRequests();
   status: PublishedStatus | undefined;
   readonly leaderStatus = {
@@ -110,7 +119,8 @@ export class SimulatedStore implements SchedulingStore {
         payload: circuit.owner === undefined ? BUILT_IN : REGISTERED,
         groupKey: owner,
         inputBytes: INPUT.length,
-        priority: PRIORITY,
+        priority: this.terms.get(owner)?.priority ?? PRIORITY,
+        isDedicated: this.terms.get(owner)?.isDedicated === true,
         attempt: 0,
         requestId: owner,
         createdAt: new Date(Date.now()),
@@ -135,9 +145,10 @@ export class SimulatedStore implements SchedulingStore {
     { except, exceptCircuits, exceptUnconfirmed }: ReadyFilter = {},
   ) {
     await this.ping();
+    this.queries += 1;
     const excluded = new Set(except);
     return after.flatMap(({ owner, priority, id }) => {
-      const rows = (priority === PRIORITY && this.#ready.get(owner)) || [];
+      const rows = (priority === (this.terms.get(owner)?.priority ?? PRIORITY) && this.#ready.get(owner)) || [];
       const page: ReadyTask[] = [];
       for (let i = positionAfter(rows, id); i < rows.length && page.length < limit; i++) {
         const row = rows[i] as ReadyTask;
@@ -164,7 +175,8 @@ export class SimulatedStore implements SchedulingStore {
 
   async readyOwners() {
     await this.ping();
-    return { owners: [...this.#ready].flatMap(([owner, rows]) => (rows.length > 0 ? owner : [])), weights: new Map() };
+    const weights = new Map([...this.terms].map(([owner, { weight = 1 }]) => [owner, weight]));
+    return { owners: [...this.#ready].flatMap(([owner, rows]) => (rows.length > 0 ? owner : [])), weights };
   }
 
   async project(_cluster: unknown, expectedCursor: number, cursor: number, changes: readonly TaskProjection[]) {
