@@ -32,6 +32,18 @@ const newHeap = (): Heap<WorkerView> => new Heap(isSenior);
 /** Divides the workers into tiers, so that those which a task cannot use do not hide the others. */
 const tierOf = ({ isConnected, reliability }: WorkerView): number => (isConnected ? reliability() : 0);
 
+// A heap returns its lowest keys first.
+
+/** The key of a worker with more memory is lower. A worker has room for a task if its key is at most the task's. */
+const memoryKey = (bytes: number): number => -bytes;
+const memoryKeyOf = ({ keyBytes, proofBytes }: TaskView['cost']): number => memoryKey(keyBytes + proofBytes);
+
+/** From -1 for an idle worker to 0 for a full one. */
+const loadKey = (view: WorkerView, freeSlots: number): number => -freeSlots / view.slots;
+
+/** Each level of locality outweighs the whole range of `loadKey`. */
+const localityKey = (digest: string, view: WorkerView): number => -2 * keyLocality(digest, view);
+
 /** The workers that support one kind of task. Each array has one heap for each tier. */
 interface KindIndex {
   /**
@@ -211,10 +223,10 @@ class Pool {
     for (const [kind, { byLoad, byFreeBytes, bySize }] of this.#kinds) {
       if (!this.#policy.canRun({ owner: this.#owner, kind, circuitDigest: '', cost: NO_COST, failures: [] }, view))
         continue;
-      add(bySize[tier], -view.memoryBytes);
+      add(bySize[tier], memoryKey(view.memoryBytes));
       if (freeSlots === 0) continue;
-      add(byLoad, view.ejectedUntilMs ?? -freeSlots / view.slots);
-      add(byFreeBytes[tier], -view.freeBytes);
+      add(byLoad, view.ejectedUntilMs ?? loadKey(view, freeSlots));
+      add(byFreeBytes[tier], memoryKey(view.freeBytes));
     }
     const holding = new Set(
       freeSlots === 0 ? [] : [...view.loadedCircuits, ...view.cachedCircuits, ...view.running.keys()],
@@ -222,7 +234,7 @@ class Pool {
     for (const digest of holding) {
       const heap = this.#holders.get(digest) ?? newHeap();
       this.#holders.set(digest, heap);
-      heap.set(view, -2 * keyLocality(digest, view) - freeSlots / view.slots);
+      heap.set(view, localityKey(digest, view) + loadKey(view, freeSlots));
     }
     this.#workers.set(view.id, { view, freeSlots, heaps, holding });
     this.#byInvitation.set(
@@ -257,7 +269,7 @@ class Pool {
     return [
       ...(this.#holders.get(circuitDigest)?.lowest(SHORTLIST) ?? []),
       ...index.byLoad.lowest(SHORTLIST),
-      ...index.byFreeBytes.flatMap((heap) => heap.lowest(perTier, -cost.keyBytes - cost.proofBytes)),
+      ...index.byFreeBytes.flatMap((heap) => heap.lowest(perTier, memoryKeyOf(cost))),
     ];
   }
 
@@ -265,7 +277,7 @@ class Pool {
     const { kind, cost, failures } = task;
     const tiers = this.#kinds.get(kind)?.bySize ?? [];
     return [
-      ...tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, -cost.keyBytes - cost.proofBytes)),
+      ...tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, memoryKeyOf(cost))),
       // The heaps could hide all the workers that are best suited to check an earlier worker's report.
       ...(failures.length === 0 ? [] : this.#someAble(task, this.#ofOtherInvitations(task))),
       ...(needsBuiltInProver(task) ? this.#someAble(task, this.#withBuiltInProver) : []),

@@ -1,4 +1,5 @@
 /** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
+import type { RestoredBackup } from '../../../backup/index.ts';
 import { plural, shellPath, ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
 import { defineCommand } from '../../framework/command.ts';
@@ -79,7 +80,7 @@ export const restore = defineCommand(
       }).finally(progress.stop);
       return { ...restored, local };
     });
-    const { manifest, database, undone, uploadedFiles, migratedVersion, raft, local } = result;
+    const { manifest, database, undone, uploadedFiles, raft, local } = result;
     const recovered = raft?.recovered;
     terminal.event(
       {
@@ -96,39 +97,39 @@ export const restore = defineCommand(
         cluster_id: recovered?.clusterId ?? manifest.raft?.cluster_id ?? null,
         new_cluster: recovered !== undefined,
       },
-      [
-        ...(database === undefined
-          ? []
-          : [`restored database ${database.name} to its state at ${manifest.started_at}`]),
-        ...(undone.length === 0
-          ? []
-          : ['repeat the changes that the restore has undone:', ...undone.map((line) => `  ${line}`)]),
-        ...(uploadedFiles === 0 ? [] : [`put ${plural(uploadedFiles, 'circuit file')} back into the bucket`]),
-        ...(migratedVersion === undefined
-          ? []
-          : [
-              `migrated it from schema version ${database?.schemaVersion} to ${migratedVersion}; to go back to ${manifest.zkraft_version}, restore the backup with that release instead`,
-            ]),
-        ...(raft === undefined ? [] : [`restored the Raft directory of ${manifest.raft?.node} to ${raft.dir}`]),
-        ...(raft?.previousDataDir === undefined
-          ? []
-          : [`the previous contents of the Raft directory were moved to ${raft.previousDataDir}`]),
-        ...(recovered === undefined
-          ? []
-          : [
-              `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer HOST:PORT`,
-            ]),
-        ...(database !== undefined && raft === undefined && !local
-          ? [
-              argv['force-new-cluster']
-                ? 'the first cluster that connects takes over the database, also one that starts with empty Raft directories'
-                : 'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
-            ]
-          : []),
-      ],
+      describe(result, local === undefined, argv['force-new-cluster']),
     );
   },
 );
+
+/** Returns the lines that say what has been restored, and what the operator must do next. */
+function describe(result: RestoredBackup, isRemote: boolean, forcesNewCluster: boolean): string[] {
+  const { manifest, database, undone, uploadedFiles, migratedVersion, raft } = result;
+  const lines: string[] = [];
+  if (database) lines.push(`restored database ${database.name} to its state at ${manifest.started_at}`);
+  if (undone.length > 0) lines.push('repeat the changes that the restore has undone:');
+  for (const change of undone) lines.push(`  ${change}`);
+  if (uploadedFiles > 0) lines.push(`put ${plural(uploadedFiles, 'circuit file')} back into the bucket`);
+  if (migratedVersion !== undefined) {
+    const back = `to go back to ${manifest.zkraft_version}, restore the backup with that release instead`;
+    lines.push(`migrated it from schema version ${database?.schemaVersion} to ${migratedVersion}; ${back}`);
+  }
+  if (raft) lines.push(`restored the Raft directory of ${manifest.raft?.node} to ${raft.dir}`);
+  if (raft?.previousDataDir)
+    lines.push(`the previous contents of the Raft directory were moved to ${raft.previousDataDir}`);
+  if (raft?.recovered) {
+    const next = 'wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer HOST:PORT';
+    lines.push(`this node now forms the new cluster ${raft.recovered.clusterId}; start this node, then ${next}`);
+  }
+  if (database && !raft && isRemote) {
+    lines.push(
+      forcesNewCluster
+        ? 'the first cluster that connects takes over the database, also one that starts with empty Raft directories'
+        : 'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
+    );
+  }
+  return lines;
+}
 
 /** Returns the first Raft directory of the network that can be read. Without one, the restore reports on the first. */
 async function intactRaftDir(local: LocalNetwork): Promise<string | undefined> {

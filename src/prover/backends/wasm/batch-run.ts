@@ -1,8 +1,7 @@
 /**
- * Schedules a batch of proofs over the threads, and yields the results in the order of the inputs.
+ * Schedules the items of a batch over the threads.
  *
- * Inputs are read in windows of up to `BATCH_WINDOW`. Reading pauses while that many items have been read but not yet
- * yielded. The batch is one job of the scheduler. It runs a loop for each of its threads, as far as memory and items
+ * The batch is one job of the scheduler. It runs a loop for each of its threads, as far as memory and items
  * allow. A loop takes slices, which are runs of items that one thread proves in one call, and has its own state for
  * incremental proving (see incremental-prover.ts). If there are more threads than loops, the loops split their proofs.
  *
@@ -14,10 +13,11 @@ import { abortedError } from '../../threads/errors.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import { packError, unpackError } from '../../threads/stacks.ts';
 import type { BatchItem, BatchOptions } from '../../types.ts';
-import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';
+import { type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';
 import { usefulThreads } from '../policy.ts';
 import type { Job, Reservation } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
+import { BatchItems } from './batch-items.ts';
 import { batchAreaBytes } from './incremental-prover.ts';
 import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import { checkKeyAfter, type Space } from './memories.ts';
@@ -57,19 +57,15 @@ export class BatchRun {
   readonly #domainSize: number;
   readonly #source: BatchSource;
   readonly #onItemStart: BatchOptions['onItemStart'];
-  readonly #stop = new AbortController();
-  readonly #ready = new Map<number, BatchItem>();
-  /** Items that have been read, and that no loop has taken. */
-  readonly #pending: SliceItem[] = [];
+  /** A loop waits on its job, which changes with the items and with the threads that the scheduler grants. */
+  readonly #items = new BatchItems(
+    () => this.#source.read(),
+    () => this.#job?.notify(),
+  );
   #itemsProving = 0;
-  #itemsYielded = 0;
-  #itemsRead = 0;
-  #isAllRead = false;
   #job: Job<Space> | undefined;
   /** Number of loops that can take another slice. */
   #loops = 0;
-  #failure: { readonly error: unknown } | undefined;
-  #waiters: (() => void)[] = [];
 
   constructor(
     context: ProvingContext,
@@ -89,29 +85,15 @@ export class BatchRun {
    * cancelled (`prover_aborted`) or fails as a whole, as it does if its key is refused.
    */
   async *items(signal: AbortSignal | undefined): AsyncGenerator<BatchItem, void> {
-    const onAbort = (): void => this.#fail(abortedError());
+    const onAbort = (): void => this.#items.fail(abortedError());
     if (signal?.aborted) onAbort();
     else signal?.addEventListener('abort', onAbort, { once: true });
-    const running = this.#runJobs().catch((error) => this.#fail(error));
+    const running = this.#runJobs().catch((error) => this.#items.fail(error));
     try {
-      for (;;) {
-        if (this.#failure) throw this.#failure.error;
-        if (this.#isAllRead && this.#itemsYielded === this.#itemsRead) return;
-        const item = this.#ready.get(this.#itemsYielded);
-        if (item === undefined) {
-          await this.#waitForChange();
-          continue;
-        }
-        this.#ready.delete(this.#itemsYielded);
-        this.#itemsYielded += 1;
-        const mayResumeReading = this.#itemsRead - this.#itemsYielded === BATCH_WINDOW - 1;
-        if (mayResumeReading) this.#notifyChange();
-        yield item;
-      }
+      yield* this.#items.results();
     } finally {
       signal?.removeEventListener('abort', onAbort);
-      this.#stop.abort();
-      this.#notifyChange();
+      this.#items.stop();
       // When the batch has ended, its areas must have been wiped.
       await running;
     }
@@ -119,16 +101,16 @@ export class BatchRun {
 
   /** Queues for a job whenever there are items to prove. */
   async #runJobs(): Promise<void> {
-    while (!this.#isExhausted) {
-      if (this.#hasPending()) await this.#runJob();
-      else if (!this.#isExhausted) await this.#waitForChange();
+    while (!this.#items.isExhausted) {
+      if (this.#items.hasPending()) await this.#runJob();
+      else if (!this.#items.isExhausted) await this.#items.changed();
     }
   }
 
   /** Starts the loops that one job has threads for. No reference to its memory may outlast it, or a replacement frees nothing. */
   async #runJob(): Promise<void> {
     const { memories, scheduler } = this.#context;
-    const { signal } = this.#stop;
+    const { signal } = this.#items;
     const request = { signal, areaBytes: batchAreaBytes, threads: this.#demand, accepted: this.#job !== undefined };
     const first = await memories.admit(this.#circuit, request);
     const { job } = first;
@@ -144,7 +126,8 @@ export class BatchRun {
 
   /** Reserves the memory for another loop, if the job has a thread and an item for it. */
   #reserveLoop(job: Job<Space>): Reservation<Space> | undefined {
-    if (!this.#hasPending() || job.reservations >= Math.min(this.#loopsFor(job), this.#loopsMax)) return undefined;
+    if (!this.#items.hasPending() || job.reservations >= Math.min(this.#loopsFor(job), this.#loopsMax))
+      return undefined;
     try {
       return this.#context.scheduler.reserveMore(job);
     } catch {
@@ -157,14 +140,9 @@ export class BatchRun {
     return Math.max(1, Math.floor(threads / (this.#source.threadsPerProof?.() ?? 1)));
   }
 
-  /** True if no loop will get another item. */
-  get #isExhausted(): boolean {
-    return this.#stop.signal.aborted || (this.#isAllRead && this.#pending.length === 0);
-  }
-
   /** An untrusted calculator gets one loop, because it could keep every thread on which it runs until its timeout. */
   get #loopsMax(): number {
-    return this.#circuit.witnessLimits ? 1 : Math.max(1, this.#pending.length + this.#itemsProving);
+    return this.#circuit.witnessLimits ? 1 : Math.max(1, this.#items.pending.length + this.#itemsProving);
   }
 
   /** Number of threads that the batch could use. Small proofs are split only if they cannot run side by side. */
@@ -177,41 +155,21 @@ export class BatchRun {
   async #runLoop(reservation: Reservation<Space>): Promise<void> {
     const { memories, scheduler } = this.#context;
     const { job, space } = reservation;
-    const { signal } = this.#stop;
-    const mayContinue = (): boolean => !this.#isExhausted && scheduler.waiting === 0;
+    const { signal } = this.#items;
+    const mayContinue = (): boolean => !this.#items.isExhausted && scheduler.waiting === 0;
     this.#loops += 1;
     try {
       const loop = { reservation, key: await unlessAborted(space.key.ready, signal), isNew: true };
       do {
-        if (this.#hasPending()) await this.#proveNext(loop);
+        if (this.#items.hasPending()) await this.#proveNext(loop);
         else if (mayContinue()) await job.changed();
       } while (mayContinue() && this.#loops <= this.#loopsFor(job));
     } catch (error) {
-      if (!(error instanceof KeyOverflowError)) this.#fail(error);
+      if (!(error instanceof KeyOverflowError)) this.#items.fail(error);
     }
     this.#loops -= 1;
     await memories.release(reservation);
     job.notify();
-  }
-
-  /** Returns whether an item is pending. Reads more inputs if necessary, once the caller has consumed enough results. */
-  #hasPending(): boolean {
-    while (this.#pending.length === 0 && !this.#isExhausted && this.#itemsRead - this.#itemsYielded < BATCH_WINDOW) {
-      try {
-        const inputs = this.#source.read();
-        this.#isAllRead = inputs.length === 0;
-        for (const input of inputs) {
-          const position = this.#itemsRead;
-          this.#itemsRead += 1;
-          if (input instanceof ZkraftError) this.#ready.set(position, { position, error: input });
-          else this.#pending.push({ position, input });
-        }
-        this.#notifyChange();
-      } catch (error) {
-        this.#fail(error);
-      }
-    }
-    return this.#pending.length > 0 && !this.#stop.signal.aborted;
   }
 
   /** Takes the next slice and proves it. */
@@ -221,30 +179,30 @@ export class BatchRun {
     const splitThreadsMin = this.#domainSize > SMALL_DOMAIN_MAX ? 2 : 3;
     const isSplit = loop.key.circuit.isStreamed || threads / reservations >= splitThreadsMin;
     const byWork = Math.max(1, Math.floor(SLICE_POINTS / this.#domainSize));
-    const byLoops = Math.ceil((this.#pending.length + this.#itemsProving) / this.#loops);
-    const slice = this.#pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));
+    const byLoops = Math.ceil((this.#items.pending.length + this.#itemsProving) / this.#loops);
+    const slice = this.#items.pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));
     this.#itemsProving += slice.length;
     for (const { position } of slice) this.#onItemStart?.(position);
-    await loop.key.precomputeIfDue(this.#stop.signal);
+    await loop.key.precomputeIfDue(this.#items.signal);
     if (isSplit) await this.#proveSplit(slice[0] as SliceItem, loop);
     else await this.#prove(slice, loop);
     this.#itemsProving -= slice.length;
-    this.#notifyChange();
+    this.#items.notify();
   }
 
   /** Proves one item on several threads and records the result. */
   async #proveSplit({ position, input }: SliceItem, loop: Loop): Promise<void> {
-    const { signal } = this.#stop;
+    const { signal } = this.#items;
     const proof = new SplitProof(this.#context, loop.reservation, { signal, timeoutMs: PROVE_TIMEOUT_MS });
     loop.isNew = true;
     try {
       const result = await proof.run({ circuit: this.#circuit, input }, Promise.resolve(loop.key.circuit));
-      this.#ready.set(position, { position, result });
+      this.#items.finish({ position, result });
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (signal.aborted || error.code === 'shutting_down') throw error;
       await checkKeyAfter(error, loop.reservation.space, signal);
-      this.#ready.set(position, { position, error });
+      this.#items.finish({ position, error });
     }
   }
 
@@ -256,21 +214,21 @@ export class BatchRun {
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       const mayBeCausedByItem = error.code === 'prover_crashed' || error.code === 'prover_timeout';
-      if (this.#stop.signal.aborted || !mayBeCausedByItem) throw error;
+      if (this.#items.signal.aborted || !mayBeCausedByItem) throw error;
       if (slice.length > 1) {
         for (const item of slice) await this.#prove([item], loop);
         return;
       }
       outcomes = slice.map(({ position }) => ({ position, error: packError(error) }));
     }
-    this.#pending.unshift(...slice.slice(outcomes.length));
+    this.#items.pending.unshift(...slice.slice(outcomes.length));
     for (const [i, outcome] of outcomes.entries()) {
       invariant(outcome.position === slice[i]?.position, 'a proof must not belong to a different batch item');
       const item = toBatchItem(outcome);
-      if ('error' in item) await checkKeyAfter(item.error, loop.reservation.space, this.#stop.signal);
-      this.#ready.set(item.position, item);
+      if ('error' in item) await checkKeyAfter(item.error, loop.reservation.space, this.#items.signal);
+      this.#items.finish(item);
     }
-    this.#notifyChange();
+    this.#items.notify();
   }
 
   /** Sends a slice to a thread. Settles only after the thread has stopped using the loop's memory. */
@@ -284,25 +242,10 @@ export class BatchRun {
     const outcomes = await runUntilReleased(
       this.#context.threads,
       { kind: 'prove-slice', circuit, memory: space.memory, stateAt: space.area.at, isNew, items },
-      { signal: this.#stop.signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, job },
+      { signal: this.#items.signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, job },
     );
     loop.isNew = false;
     return outcomes;
-  }
-
-  #fail(error: unknown): void {
-    this.#failure ??= { error };
-    this.#stop.abort();
-    this.#notifyChange();
-  }
-
-  #waitForChange(): Promise<void> {
-    return new Promise((resolve) => this.#waiters.push(resolve));
-  }
-
-  #notifyChange(): void {
-    for (const wake of this.#waiters.splice(0)) wake();
-    this.#job?.notify();
   }
 }
 
