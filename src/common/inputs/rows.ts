@@ -1,6 +1,6 @@
 /**
- * Reads the rows of a CSV, JSON, JSON Lines or plain text file, in Node.js or a browser. "File formats" in
- * docs/guides/trees.md states the rules.
+ * Reads the rows of a CSV, JSON, JSON Lines or plain text file, in Node.js or a browser. "Lists" in
+ * docs/reference/input-files.md states the rules.
  *
  * Rows are private, so errors describe the format, list the columns and give a line number, but quote no value.
  */
