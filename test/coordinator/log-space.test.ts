@@ -14,7 +14,7 @@ import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 import { createTestNode, MemoryNodeStorage } from '../raft/node/memory-node.ts';
 import { completionOf } from './completion.ts';
 
-/** The limit that SECURITY.md states. */
+/** The limit that docs/reference/bounds.md states. */
 const ENTRY_BYTES_MAX = 176 * 1024;
 const NAME = 'n'.repeat(128);
 const DIGEST = 'd'.repeat(64);

@@ -1,4 +1,4 @@
-/** Mutants that each remove one bound of the resource tables in SECURITY.md, in the order of the tables. */
+/** Mutants that each remove one bound of the tables in docs/reference/bounds.md, in the order of the tables. */
 import type { Mutant } from './checkout.ts';
 
 const GATEWAY: readonly Mutant[] = [
