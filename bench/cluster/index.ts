@@ -1,6 +1,6 @@
 /**
  * `zkraft bench cluster`: the cost of a million proofs, or the latency at a rate, on a new local cluster or on the network
- * at `--url`. It acts as an ordinary client of either. bench/results/README.md describes the method.
+ * at `--url`. It acts as an ordinary client of either. docs/performance.md describes the method.
  */
 
 import { basename, join } from 'node:path';

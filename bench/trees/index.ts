@@ -1,4 +1,4 @@
-/** `zkraft bench trees`: takes the selected measures of hashing and of stored trees. bench/results/README.md describes the method. */
+/** `zkraft bench trees`: takes the selected measures of hashing and of stored trees. docs/performance.md describes the method. */
 import { SPARSE_DEPTH_DEFAULT, SPARSE_ENTRIES_MAX } from '../../src/common/index.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
 import { count, usage } from '../harness/flags.ts';

@@ -1,6 +1,6 @@
 /**
  * `zkraft bench worker`: what a million proofs cost on this host, which settings are fastest, and whether its GPU
- * computes correctly. bench/results/README.md describes the method.
+ * computes correctly. docs/performance.md describes the method.
  */
 import { homedir } from 'node:os';
 import { messageOf, PACKAGE_ROOT, plural, ZkraftError } from '../../src/common/index.ts';

@@ -1,6 +1,6 @@
 /**
  * The `failover` measure: how long proving stops after the leader is frozen or silently partitioned.
- * bench/results/README.md describes the method.
+ * docs/performance.md describes the method.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../../src/client/index.ts';

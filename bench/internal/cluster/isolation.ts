@@ -1,6 +1,6 @@
 /**
  * The `isolation` measure: how much a hostile owner (hostile-owner.ts) delays another owner, and how much memory it makes
- * each process use. bench/results/README.md describes the method.
+ * each process use. docs/performance.md describes the method.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../src/client/index.ts';

@@ -1,6 +1,6 @@
 /**
  * The `job` measure: the rate of one large job on hosts with simulated proving, and what a row costs each part of the
- * network. bench/results/README.md describes the method.
+ * network. docs/performance.md describes the method.
  */
 import { plural } from '../../../src/common/index.ts';
 import { type BenchCluster, withCluster } from '../../cluster/launch.ts';
