@@ -114,5 +114,5 @@ export function circuitsChart(report: Report, circuits: readonly string[]): stri
 /** The chart shows a small, a medium and a large circuit. */
 export function chartPage(): string {
   const report = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'bench/results/circuits.json'), 'utf8'));
-  return circuitsChart(report, ['semaphore-20', 'rsa', 'email']);
+  return circuitsChart(report, ['semaphore-20', 'sha256', 'rsa']);
 }

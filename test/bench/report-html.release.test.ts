@@ -83,7 +83,7 @@ const FULL_REPORTS = [
 ];
 
 /** The answers of these saved reports cannot all fit on one screen with the chart, so only the first ones must. */
-const LONG_REPORTS = ['browser-others.json', 'circuits.json', 'circuits-repeat.json'];
+const LONG_REPORTS = ['browser-others.json', 'circuits.json'];
 
 it('the answers and the chart are on the first screen, and nothing scrolls sideways', {
   skip: skipWithoutBrowser,

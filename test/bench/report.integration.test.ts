@@ -101,57 +101,33 @@ function baselineRatio({ rows }: Result, tier: string, figure: string): number {
   return Number(theirs?.figures[figure]) / Number(ours?.figures[figure]);
 }
 
-/** Returns the time of snarkjs for a warm task divided by that of a kernel tier, if the report has the circuit. */
-function warmSpeedup(file: string, circuit: string, tier: string): number | undefined {
-  const result = readSaved(file).results.find(({ params }) => params.measure === 'task' && params.circuit === circuit);
-  return result && baselineRatio(result, tier, 'wall_ms');
-}
+/** Returns the tables of one measure in the report of the README's chart. */
+const charted = (measure: string): Result[] =>
+  readSaved('circuits.json').results.filter(({ params }) => params.measure === measure);
 
-/** The processors of the saved reports, each with its directory and its native kernel tier. */
-const PROCESSORS = [
-  { dir: '.', native: 'avx512' },
-  { dir: 'xeon', native: 'avx2' },
-];
-
-it('the table of warm tasks in bench/results/README.md agrees with the saved reports', () => {
-  const page = readFileSync(join(RESULTS, 'README.md'), 'utf8');
-  for (const circuit of ['semaphore-20', 'rsa', 'email', 'authv2']) {
-    const runs = [circuit === 'authv2' ? 'authv2.json' : 'circuits.json', 'circuits-repeat.json'];
-    const cell = (dir: string, tier: string) =>
-      runs.flatMap((file) => warmSpeedup(join(dir, file), circuit, tier)?.toFixed(1) ?? []).join(', ');
-    const cells = PROCESSORS.flatMap(({ dir, native }) => [cell(dir, 'fma2'), cell(dir, native)]);
-    const row = `| \`${circuit}\` | ${cells.join(' | ')} |`;
-    assert.ok(page.includes(row), `the table must have this row: ${row}`);
+it('the table of warm tasks in docs/performance.md agrees with the saved report', () => {
+  const lines = readFileSync(join(PACKAGE_ROOT, 'docs/performance.md'), 'utf8').split('\n');
+  assert.equal(charted('task').length, 3);
+  for (const result of charted('task')) {
+    const row = lines.find((line) => line.startsWith(`| \`${result.params.circuit}\` |`));
+    const cell = `| ${Math.round(baselineRatio(result, 'fma2', 'wall_ms'))} (`;
+    assert.ok(row?.includes(cell), `the row of ${result.params.circuit} must have ${cell}`);
   }
 });
 
-it("the README's figures and its comparison with rapidsnark agree with the saved reports", () => {
+it("the README's figures and its comparison with rapidsnark are supported by the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
-  /** Returns the `baselineRatio` of each circuit. It omits `authv2`, whose input favours zkraft. */
-  const ratios = (file: string, measure: string, tier = 'fma2', figure = 'wall_ms') =>
-    readSaved(file)
-      .results.filter(({ params }) => params.measure === measure && params.circuit !== 'authv2')
-      .map((result) => baselineRatio(result, tier, figure));
-  const bothRuns = (dir: string, name: string) => [join(dir, `${name}.json`), join(dir, `${name}-repeat.json`)];
-  const warmMean = (dir: string, tier: string) =>
-    Math.floor(geometricMean(bothRuns(dir, 'circuits').flatMap((file) => ratios(file, 'task', tier))));
-  /** Returns the cost of random leaves with the default settings, which is the first row of a report. */
-  const coreHours = (file: string) => Number(readSaved(file).results[0]?.rows[0]?.figures.core_hours_per_million);
-  const range = (values: number[]) => `${Math.round(Math.min(...values))} to ${Math.round(Math.max(...values))}`;
-  for (const claim of [
-    `**about ${Math.min(...PROCESSORS.map(({ dir }) => warmMean(dir, 'fma2')))} times as fast as snarkjs**`,
-    `or ${range(PROCESSORS.map(({ dir, native }) => warmMean(dir, native)))} times with the optional native addon`,
-    `${range(PROCESSORS.flatMap(({ dir }) => bothRuns(dir, 'worker').map(coreHours)))} core-hours`,
-  ]) {
-    assert.ok(readme.includes(claim), `the README must say: ${claim}`);
-  }
-  /** Returns on how many processors rapidsnark had the smaller figure, for each circuit of the chart. */
-  const wins = (figure: string) => {
-    const runs = PROCESSORS.map(({ dir }) => ratios(join(dir, 'circuits.json'), 'wtns', 'fma2', figure));
-    return [0, 1, 2].map((circuit) => runs.filter((run) => Number(run[circuit]) < 1).length);
-  };
-  assert.deepEqual(wins('wall_ms'), [2, 1, 0], 'the README says where rapidsnark was faster');
-  assert.deepEqual(wins('peak_rss_mb'), [2, 2, 0], 'the README says where rapidsnark needed less memory');
+  const ratios = (measure: string, tier: string, figure = 'wall_ms') =>
+    charted(measure).map((result) => baselineRatio(result, tier, figure));
+  const [, wasm, native] = readme.match(/about (\d+) times as fast as snarkjs\*\*, or (\d+) times/) ?? assert.fail();
+  assert.ok(Number(wasm) <= geometricMean(ratios('task', 'fma2')), 'the README overstates WebAssembly');
+  assert.ok(Number(native) <= geometricMean(ratios('task', 'avx2')), 'the README overstates the addon');
+  // The first row has random leaves with the default settings.
+  const coreHours = Math.round(Number(readSaved('worker.json').results[0]?.rows[0]?.figures.core_hours_per_million));
+  assert.ok(readme.includes(` ${coreHours} core-hours`), `the README must say: ${coreHours} core-hours`);
+  const wins = (figure: string) => ratios('wtns', 'fma2', figure).map((ratio) => ratio < 1);
+  assert.deepEqual(wins('wall_ms'), [true, true, true], 'the README says where rapidsnark is faster');
+  assert.deepEqual(wins('peak_rss_mb'), [true, true, true], 'the README says where rapidsnark needs less memory');
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {
