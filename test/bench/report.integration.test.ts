@@ -115,19 +115,19 @@ it('the table of warm tasks in docs/performance.md agrees with the saved report'
   }
 });
 
-it("the README's figures and its comparison with rapidsnark are supported by the saved reports", () => {
+it("the README's figures and its comparison with rapidsnark agree with the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
   const ratios = (measure: string, tier: string, figure = 'wall_ms') =>
     charted(measure).map((result) => baselineRatio(result, tier, figure));
-  const [, wasm, native] = readme.match(/about (\d+) times as fast as snarkjs\*\*, or (\d+) times/) ?? assert.fail();
-  assert.ok(Number(wasm) <= geometricMean(ratios('task', 'fma2')), 'the README overstates WebAssembly');
-  assert.ok(Number(native) <= geometricMean(ratios('task', 'avx2')), 'the README overstates the addon');
+  const [wasm, native] = ['fma2', 'avx2'].map((tier) => Math.floor(geometricMean(ratios('task', tier))));
+  const claim = `**about ${wasm} times as fast as snarkjs**, or ${native} times with the optional native addon`;
+  assert.ok(readme.includes(claim), `the README must say: ${claim}`);
   // The first row has random leaves with the default settings.
   const coreHours = Math.round(Number(readSaved('worker.json').results[0]?.rows[0]?.figures.core_hours_per_million));
   assert.ok(readme.includes(` ${coreHours} core-hours`), `the README must say: ${coreHours} core-hours`);
-  const wins = (figure: string) => ratios('wtns', 'fma2', figure).map((ratio) => ratio < 1);
-  assert.deepEqual(wins('wall_ms'), [true, true, true], 'the README says where rapidsnark is faster');
-  assert.deepEqual(wins('peak_rss_mb'), [true, true, true], 'the README says where rapidsnark needs less memory');
+  const leads = ratios('wtns', 'fma2').map((ratio) => Math.round(1 / ratio));
+  assert.deepEqual(leads, [3, 3, 1], 'the README says how much faster rapidsnark is');
+  assert.ok(Math.max(...ratios('wtns', 'fma2', 'peak_rss_mb')) < 1, 'the README says where rapidsnark needs less memory');
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {
