@@ -127,7 +127,10 @@ it("the README's figures and its comparison with rapidsnark agree with the saved
   assert.ok(readme.includes(` ${coreHours} core-hours`), `the README must say: ${coreHours} core-hours`);
   const leads = ratios('wtns', 'fma2').map((ratio) => Math.round(1 / ratio));
   assert.deepEqual(leads, [3, 3, 1], 'the README says how much faster rapidsnark is');
-  assert.ok(Math.max(...ratios('wtns', 'fma2', 'peak_rss_mb')) < 1, 'the README says where rapidsnark needs less memory');
+  assert.ok(
+    Math.max(...ratios('wtns', 'fma2', 'peak_rss_mb')) < 1,
+    'the README says where rapidsnark needs less memory',
+  );
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {
