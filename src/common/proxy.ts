@@ -12,6 +12,7 @@ import { type Duplex, Readable } from 'node:stream';
 import { systemCodeOf, ZkraftError } from './core/errors.ts';
 import { isRemote } from './core/plaintext.ts';
 import { isInRange } from './network.ts';
+import { VERSION } from './node/package.ts';
 
 export interface HttpProxy {
   readonly host: string;
@@ -40,7 +41,7 @@ const VARIABLES = {
   https: ['https_proxy', 'HTTPS_PROXY'],
   grpc: ['https_proxy', 'HTTPS_PROXY', 'http_proxy', 'HTTP_PROXY'],
 } as const;
-const TUNNEL_MS = 10_000;
+const CONNECT_MS = 10_000;
 
 /**
  * Returns the proxy for `address` (`host:port`), or undefined for a direct connection. Throws `config_invalid` if the
@@ -108,7 +109,7 @@ export function openTunnel(
       socket.destroy();
       reject(new ProxyError(proxy, problem));
     };
-    const timer = setTimeout(fail, TUNNEL_MS, `did not open a tunnel within ${TUNNEL_MS / 1000} s`);
+    const timer = setTimeout(fail, CONNECT_MS, `did not open a tunnel within ${CONNECT_MS / 1000} s`);
     const headers = { host: address, connection: 'keep-alive', ...proxy.headers() };
     http
       .request({ method: 'CONNECT', path: address, headers, signal, createConnection: () => socket.setNoDelay() })
@@ -170,9 +171,14 @@ export function proxiedFetch(ca?: string, { prefersBuiltIn = false } = {}): type
     // With NODE_USE_ENV_PROXY, the built-in `fetch` would send even a request for loopback to the proxy.
     const hasProxy = VARIABLES.grpc.some((name) => process.env[name]);
     if (prefersBuiltIn && !ca && !hasProxy) return await fetch(url, init);
-    const { method, headers, body, signal } = init;
+    const { method, body, signal } = init;
+    // `Headers` trims the values, such as a key that ends with the line break of its file.
+    const headers = { 'user-agent': `zkraft/${VERSION}`, ...Object.fromEntries(new Headers(init.headers)) };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      proxiedRequest(url, { ca, method, headers: headers as Record<string, string>, signal: signal ?? undefined })
+      const request = proxiedRequest(url, { ca, method, headers, signal: signal ?? undefined, timeout: CONNECT_MS });
+      const timedOut = () => Object.assign(new Error('connecting timed out'), { code: 'ETIMEDOUT' });
+      request
+        .on('timeout', () => request.socket?.connecting && request.destroy(timedOut()))
         .on('response', resolve)
         .on('error', (cause) => reject(new TypeError('fetch failed', { cause })))
         .end(body);

@@ -1,8 +1,10 @@
 /** The rule that selects a proxy, and HTTP requests through one. */
 import assert from 'node:assert/strict';
+import http from 'node:http';
 import { createServer } from 'node:https';
 import { it } from 'node:test';
 import { inspect } from 'node:util';
+import { VERSION } from '../../src/common/index.ts';
 import { proxiedFetch, proxyFor } from '../../src/common/proxy.ts';
 import { createCa, issueCertificate } from '../../src/common/x509/index.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
@@ -35,6 +37,16 @@ it('the error for an invalid proxy URL names the variable but not the credential
       (error) => /HTTPS_PROXY must have the form/.test(inspect(error)) && !/hunter2/.test(inspect(error)),
     );
   }
+});
+
+it('proxiedFetch trims the values of headers, and names its program', async (t) => {
+  const server = http.createServer(({ headers }, response) => {
+    response.end(JSON.stringify([headers.authorization, headers['user-agent']]));
+  });
+  const { port } = await listen(server);
+  t.after(() => server.close());
+  const response = await proxiedFetch()(`http://127.0.0.1:${port}`, { headers: { authorization: 'Bearer key\n' } });
+  assert.deepEqual(await response.json(), ['Bearer key', `zkraft/${VERSION}`]);
 });
 
 it('proxiedFetch reuses a tunnel, verifies the server, and can be cancelled while the proxy is silent', async (t) => {

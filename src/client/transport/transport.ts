@@ -721,7 +721,7 @@ export function pause(ms: number, signal: AbortSignal | undefined): Promise<void
 
 /** Formats the system or TLS code of a connection failure as a message suffix, such as ` (CERT_HAS_EXPIRED)`. */
 export function reasonOf(thrown: unknown): string {
-  const code = systemCodeOf((thrown as Error | undefined)?.cause);
+  const code = systemCodeOf((thrown as Error | undefined)?.cause ?? thrown);
   return typeof code === 'string' ? ` (${code})` : '';
 }
 
