@@ -39,7 +39,7 @@ describe('TaskStore', () => {
     assert.ok(row);
     assert.equal(await store.tasks.find('bob', row.id), undefined);
     assert.equal(await store.tasks.find('alice', 'not a uuid'), undefined);
-    const present = Object.entries(row).filter(([name, value]) => name !== 'ciphertext' && (value ?? null) !== null);
+    const present = Object.entries(row).filter(([, value]) => (value ?? null) !== null);
     assert.deepEqual(Object.fromEntries(present), {
       id: submitted.id,
       created_at: row.created_at,

@@ -90,7 +90,7 @@ export async function withInputs<Row extends InputColumns, T extends object>(
   }
   return rows.map((row) => {
     const input = key && decryptInput(key, row);
-    return Object.assign(convert(row), input && { input });
+    return Object.assign(convert({ ...row, ciphertext: null }), input && { input });
   });
 }
 
