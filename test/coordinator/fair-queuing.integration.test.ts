@@ -49,7 +49,7 @@ describe('fair queuing', () => {
 
   for (const [title, spec] of [
     ['circuits of very different cost', { proofMs: 3_000, priority: 9 }],
-    ['a circuit that claims to be much faster than it is', { proofMs: 500, claimedMs: 60 }],
+    ['a circuit that claims to be much faster than it is', { proofMs: 500, claimedMs: 20 }],
   ] as const) {
     scenario(`proving time follows the weights with ${title}`, async (network) => {
       await network.join(...times(2, { slots: 2, chunkMax: 16 }));
@@ -110,7 +110,7 @@ describe('fair queuing', () => {
     network.store.queries = large.assignments.length = 0;
     await network.clock.sleep(10 * SECOND);
     const [{ queries }, chunks] = [network.store, large.assignments.length];
-    // Each heartbeat of the idle worker costs two queries for each owner.
+    // The idle worker sends two heartbeats in this time, and each costs two queries for each owner.
     assert.ok(chunks > 100 && queries <= chunks + 2 * 2 * 20, `${queries} queries for ${chunks} chunks`);
     new Owner(network, 'small').submit(1);
     await network.until(() => small.assignments.length === 1, 100);

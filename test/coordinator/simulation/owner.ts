@@ -21,7 +21,7 @@ export class Owner {
     this.name = name;
     this.#network = network;
     this.#circuit = network.circuit(proofMs, name);
-    const cost = { ...this.#circuit.cost, proveMs: claimedMs - this.#circuit.cost.witnessMs, proofBytes };
+    const cost = { ...this.#circuit.cost, witnessMs: claimedMs / 10, proveMs: claimedMs - claimedMs / 10, proofBytes };
     network.store.versions.set(this.#circuit.digest, { ...this.#circuit, cost });
     network.store.terms.set(name, spec);
   }
