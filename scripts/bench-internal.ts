@@ -18,4 +18,4 @@ const parser = yargs(args)
   .demandCommand(1, 'Name a benchmark.')
   .version(false)
   .strict();
-await runAsProcess(async () => selectCommand(parser, args));
+await runAsProcess(selectCommand(parser, args));

@@ -71,10 +71,8 @@ export async function main(argv: readonly string[]): Promise<number> {
 
 /** Runs a command line as the `zkraft` executable, which handles signals and ends the process. */
 export async function runExecutable(argv: readonly string[]): Promise<void> {
-  await runAsProcess(async () => {
-    // Proving threads start on other cores while this thread loads the command and reads its settings.
-    const needsThreads = argv[0] === 'prove' && !argv.some((word) => /^(-h$|help$|--help|--threads)/.test(word));
-    if (needsThreads) (await import('../prover/create-prover.ts')).startThreadsEarly();
-    return await parseLine(argv);
-  });
+  // Proving threads start on other cores while this thread loads the command and reads its settings.
+  const needsThreads = argv[0] === 'prove' && !argv.some((word) => /^(-h$|help$|--help|--threads)/.test(word));
+  if (needsThreads) (await import('../prover/create-prover.ts')).startThreadsEarly();
+  await runAsProcess(parseLine(argv));
 }

@@ -100,9 +100,9 @@ function handleOutputErrors(): void {
 }
 
 /** Runs a command that owns the process: signals interrupt it, and the process exits with its code. */
-export async function runAsProcess(parse: () => Promise<Parsed>): Promise<void> {
+export async function runAsProcess(parsing: Parsed | Promise<Parsed>): Promise<void> {
   handleOutputErrors();
-  const parsed = await parse();
+  const parsed = await parsing;
   if (typeof parsed === 'number') {
     process.exitCode ||= parsed;
     return;
