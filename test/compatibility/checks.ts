@@ -10,6 +10,7 @@ import { until } from '../support/polling.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
+import { withoutCounts } from '../support/worker-counts.ts';
 import {
   calldataCommand,
   type Exchange,
@@ -40,7 +41,8 @@ function restrict(value: unknown, model: unknown): unknown {
 
 async function assertAnswers(network: Network, exchanges: readonly Exchange[]): Promise<void> {
   assert.notEqual(exchanges.length, 0);
-  for (const [request, answer] of exchanges) {
+  for (const [request, recorded] of exchanges) {
+    const answer = withoutCounts(recorded);
     assert.deepEqual([request, restrict(await network.call(...request), answer)], [request, answer]);
   }
 }

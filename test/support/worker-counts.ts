@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 
-const withoutCounts = (value: object): unknown =>
+/** Omits the counts of workers that have loaded a circuit. They describe a moment, and are not stored data. */
+export const withoutCounts = (value: object): unknown =>
   JSON.parse(JSON.stringify(value), (key, field) =>
     key === 'preload' || key === 'workers_loaded' ? undefined : field,
   );
