@@ -59,6 +59,7 @@ async function checkTasks(sdk, client, tree_id) {
   assert.equal((await client.getTask(await client.resolveTaskId(id))).status, 'completed');
   assert.equal((await client.taskHistory(id)).task_id, id);
   assert.equal((await client.tasks({ limit: 1 })).tasks.length, 1);
+  assert.ok((await collect(client.allTasks({ tree_id }))).some(({ task_id }) => task_id === id));
   await client.deleteTask(id);
   const { task_id: second } = await client.submitMerkleTask(request);
   assert.equal((await client.waitForTask(second)).status, 'completed');
@@ -92,6 +93,7 @@ async function checkCircuits(client, files) {
     'invalid_request',
   );
   await rejects(client.activateCircuitVersion('absent', version), 'circuit_not_found');
+  await rejects(client.preloadCircuitVersion('absent', version), 'circuit_not_found');
   await rejects(client.retireCircuitVersion('absent', version), 'circuit_not_found');
   await rejects(client.deleteCircuit('absent'), 'circuit_not_found');
   await rejects(client.getRegistration(ABSENT), 'registration_not_found');
@@ -128,6 +130,7 @@ async function checkAdministration(client) {
     'owners',
     'keys',
     'invitations',
+    'auditLog',
   ]) {
     assert.equal(typeof (await client[name]()), 'object');
   }
@@ -153,7 +156,7 @@ async function checkAdministration(client) {
  */
 async function checkShared(sdk, watch, files) {
   const { url, blocks } = readJson('fixture.json');
-  const client = watch(sdk.createClient({ url }));
+  const client = watch(sdk.createClient({ url }), ['fork']);
   const tree_id = await checkTrees(client);
   await checkTasks(sdk, client, tree_id);
   const circuit_id = await checkCircuits(client, files);

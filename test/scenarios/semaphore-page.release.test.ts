@@ -63,8 +63,9 @@ describe("the Semaphore tutorial's page", { skip: skipWithoutBrowser }, () => {
         .on('error', () => response.destroy())
         .end(body);
     }).on('connect', ({ url }, socket) => {
-      // Chromium itself asks this service about every form.
-      if (url !== 'content-autofill.googleapis.com:443') requests.push(`CONNECT ${url}`);
+      // Chromium itself asks the first service about every form, and may connect to its search engine at any time.
+      if (url !== 'content-autofill.googleapis.com:443' && url !== 'www.google.com:443')
+        requests.push(`CONNECT ${url}`);
       socket.destroy();
     });
     const { url: server } = await listen(proxy);
