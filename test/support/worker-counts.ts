@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 
 /** Omits the counts of workers that have loaded a circuit. They describe a moment, and are not stored data. */
-export const withoutCounts = (value: object): unknown =>
+export const withoutCounts = (value: unknown): unknown =>
   JSON.parse(JSON.stringify(value), (key, field) =>
     key === 'preload' || key === 'workers_loaded' ? undefined : field,
   );
