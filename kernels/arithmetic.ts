@@ -1,9 +1,11 @@
 /**
  * The interface through which kernel generators emit field arithmetic. Each SIMD lane holds one field element.
  *
- * An element in memory belongs to one of three classes (`Size`), each with a bound on the element's magnitude:
+ * An element in memory belongs to one of five classes (`Size`), each with a bound on the element's magnitude:
  *   reduced   a result of `reduce`, a point coordinate or a constant
  *   stored    a result of `mul` whose factors are in the class `reduced` or `stored`
+ *   prefix    a running product in a batch of point additions, whose products are only partly reduced
+ *   partial   any other product in such a batch
  *   wide      an unreduced sum or difference, as written by an NTT stage that skips the reduction
  * Between a load and a store an element may be lazy: a sum or difference without carry propagation, usable as a factor
  * of one product. The generator throws InexactError if a lazy value can exceed its bounds.
@@ -11,7 +13,7 @@
 import type { Bits, IrBuilder } from './ir.ts';
 import type { ConstantPool, Target } from './wat.ts';
 
-export type Size = 'reduced' | 'stored' | 'wide';
+export type Size = 'reduced' | 'stored' | 'prefix' | 'partial' | 'wide';
 
 export interface Arithmetic<E> {
   load(pointer: string, size: Size, offset?: number): E;

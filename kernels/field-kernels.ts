@@ -48,7 +48,7 @@ export function primeFieldKernels<E>(options: FieldOptions<E>): string[] {
     kernel('add', { x: 'stored', y: 'stored' }, reduced, (F, at) => [F.reduce(F.lazyAdd(at('x'), at('y')))]),
     kernel('sub', { x: 'stored', y: 'stored' }, reduced, (F, at) => [F.reduce(F.lazySub(at('x'), at('y')))]),
     kernel('neg', { x: 'stored' }, stored, (F, at) => [F.neg(at('x'))]),
-    kernel('reduce', { x: 'stored' }, reduced, (F, at) => [F.reduce(at('x'))]),
+    kernel('reduce', { x: 'prefix' }, reduced, (F, at) => [F.reduce(at('x'))]),
     kernel('triple', { x: 'stored' }, reduced, (F, at) => [F.reduce(F.lazyAdd(F.lazyAdd(at('x'), at('x')), at('x')))]),
     // z = x * (y - w)
     kernel('mulsub', { x: 'stored', y: 'reduced', w: 'reduced' }, stored, (F, at) => [

@@ -13,7 +13,9 @@
  * binade.
  *
  * Reduction first divides by 2^153: it multiplies 51-bit digit i of the product, for i = 0, 1, 2, by 2^(51 * (i - 3))
- * mod p, which takes 15 independent limb products. Two Montgomery steps then divide by 2^102.
+ * mod p, which takes 15 independent limb products. Two Montgomery steps then divide by 2^102. The CPU is partly idle
+ * during these steps, because their instructions depend on each other. Where the result may be larger by about p / 2, a
+ * fourth digit is therefore folded in the same way, and only one step remains.
  */
 
 import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
@@ -36,7 +38,6 @@ export const LIMBS = 5;
 /** Size in bytes of a single element outside a pack, as stored in MSM tables and buckets. */
 export const CELL_BYTES = 8 * LIMBS;
 const MONTGOMERY_R = 1n << (DIGIT_BITS * BigInt(LIMBS));
-const FOLDED = 3;
 
 /** Maximum magnitude of a stored limb other than the top limb: 2^50 plus the excess from the last carry. */
 const LIMB_MAX = HALF_DIGIT + 64n;
@@ -47,15 +48,20 @@ const LIMB_MAX = HALF_DIGIT + 64n;
  * limb of p / 2. In the same units, the top limb bounds are:
  *   reduced   0.379: a result of `reduce`
  *   stored    0.62: a product a * b, where a is `stored` and b is `stored` or a difference of two `reduced` elements
+ *   prefix    1.23: a `prefix` element times such a difference, with one Montgomery step, for which 0.378 becomes 0.756
+ *   partial   1.52: a product of two `prefix` elements, with one step
  *   wide      1.6, with lower limbs of twice the usual size: the output of an NTT stage that skips the reduction
  */
 const LIMBS_MAX: Readonly<Record<Size, readonly [others: bigint, top: bigint]>> = {
   reduced: [LIMB_MAX, (HALF_DIGIT * 379n) / 1000n],
   stored: [LIMB_MAX, (HALF_DIGIT * 62n) / 100n],
+  prefix: [LIMB_MAX, (HALF_DIGIT * 123n) / 100n],
+  partial: [LIMB_MAX, (HALF_DIGIT * 152n) / 100n],
   wide: [2n * LIMB_MAX, (HALF_DIGIT * 16n) / 10n],
 };
 
 export type Element = readonly Float[];
+export type MontgomerySteps = 1 | 2;
 
 /** Returns the representative of x in [-p/2, p/2]. */
 const centered = (x: bigint, p: bigint): bigint => {
@@ -100,13 +106,15 @@ export class FmaArithmetic implements Arithmetic<Element> {
   readonly #quotientFactor: bigint;
   readonly #foldLimbs: readonly (readonly bigint[])[];
 
-  constructor(ir: IrBuilder, modulus: bigint) {
+  /** `steps` is the number of Montgomery steps in a product. With 1, no product fits the size `stored`. */
+  constructor(ir: IrBuilder, modulus: bigint, steps: MontgomerySteps = 2) {
+    const folded = LIMBS - steps;
     this.#ir = ir;
     this.modulus = modulus;
     this.#modulusLimbs = balancedLimbs(modulus);
     this.#quotientFactor = centered(-inverseModulo(modulus, DIGIT), DIGIT);
-    this.#foldLimbs = Array.from({ length: FOLDED }, (_, i) =>
-      balancedLimbs(centered(inverseModulo(DIGIT ** BigInt(FOLDED - i), modulus), modulus)),
+    this.#foldLimbs = Array.from({ length: folded }, (_, i) =>
+      balancedLimbs(centered(inverseModulo(DIGIT ** BigInt(folded - i), modulus), modulus)),
     );
   }
 
@@ -242,7 +250,7 @@ export class FmaArithmetic implements Arithmetic<Element> {
       }
     }
     this.#montgomeryStep(columns, 0);
-    return this.#balance(columns.slice(1, LIMBS + 1).map((column) => column.total));
+    return this.#balance(columns.slice(1, LIMBS + 1));
   }
 
   mulByTwiddle(a: Element, pointer: string, lanes: 'shared' | 'perLane'): Element {
@@ -314,24 +322,19 @@ export class FmaArithmetic implements Arithmetic<Element> {
 
   #montgomery(columns: Column[]): Element {
     const ir = this.#ir;
-    const digits: Float[] = [];
-    let carry: Bits | undefined;
-    for (let i = 0; i < FOLDED; i++) {
-      const column = ir.settle(entry(columns, i).total);
-      const digit = ir.digit(column);
-      digits.push(ir.toFloat(carry ? ir.addBits(digit, carry) : digit));
-      carry = ir.carry(column);
-    }
-    if (carry) entry(columns, FOLDED).add(carry);
+    const folded = this.#foldLimbs.length;
+    // Before a single step, balanced digits halve what the folding adds to the result. Two steps divide that away.
+    const { digits, carry } = this.#digits(columns.slice(0, folded), folded === LIMBS - 1 ? HALF_DIGIT : 0n);
+    entry(columns, folded).add(carry);
     for (let j = 0; j < LIMBS; j++) {
       const products = digits.map((digit, i): [Float, Float] => [
         digit,
         ir.constant(entry(entry(this.#foldLimbs, i), j)),
       ]);
-      this.#accumulate(products, columns, FOLDED + j);
+      this.#accumulate(products, columns, folded + j);
     }
-    for (let step = FOLDED; step < LIMBS; step++) this.#montgomeryStep(columns, step);
-    return this.#balance(columns.slice(LIMBS, 2 * LIMBS).map((column) => column.total));
+    for (let step = folded; step < LIMBS; step++) this.#montgomeryStep(columns, step);
+    return this.#balance(columns.slice(LIMBS, 2 * LIMBS));
   }
 
   /** Adds the multiple of p that clears the low 51 bits of column `step`, then carries into the next column. */
@@ -348,25 +351,28 @@ export class FmaArithmetic implements Arithmetic<Element> {
     entry(columns, step + 1).add(ir.carry(ir.settle(column.total)));
   }
 
+  /** Converts five columns to an element with balanced (signed) limbs. */
+  #balance(columns: readonly Column[]): Element {
+    const { digits, carry } = this.#digits(columns.slice(0, LIMBS - 1), HALF_DIGIT);
+    return [...digits, this.#ir.toFloat(this.#ir.addBits(entry(columns, LIMBS - 1).total, carry))];
+  }
+
   /**
-   * Converts five column sums to an element with balanced (signed) limbs. For each limb except the top limb, the code
-   * adds 2^50 before taking the low 51 bits, and subtracts 2^50 afterwards.
+   * Converts columns to digits and a final carry. `offset` is added to each column before its low 51 bits are taken, and
+   * subtracted afterwards, so 2^50 gives balanced digits.
    */
-  #balance(columns: readonly Bits[]): Element {
+  #digits(columns: readonly Column[], offset: bigint): { digits: Float[]; carry: Bits } {
     const ir = this.#ir;
-    const out: Float[] = [];
-    let carry: Bits | undefined;
-    columns.forEach((column, i) => {
-      if (i === LIMBS - 1) {
-        out.push(ir.toFloat(carry ? ir.addBits(column, carry) : column));
-        return;
-      }
-      const raised = ir.settle(column, HALF_DIGIT);
+    const carries: Bits[] = [];
+    const digits = columns.map((column) => {
+      const raised = ir.settle(column.total, offset);
+      const carry = carries.at(-1);
       const digit = ir.digit(raised);
-      out.push(ir.toFloat(carry ? ir.addBits(digit, carry) : digit, HALF_DIGIT));
-      carry = ir.carry(raised);
+      const float = ir.toFloat(carry ? ir.addBits(digit, carry) : digit, offset);
+      carries.push(ir.carry(raised));
+      return float;
     });
-    return out;
+    return { digits, carry: entry(carries, columns.length - 1) };
   }
 
   // ---- Conversion from and to four little-endian 64-bit words

@@ -169,7 +169,7 @@ export function wordInversion(name: string, p: bigint): string {
  * Generates `NAME_inverse_all(z, x, work)`, which inverts every lane of a pack by using one inversion of the lanes'
  * product. The kernel returns 0 on success, or 1 without writing z if a lane is zero. All parameters are addresses:
  * - `z`: the result pack.
- * - `x`: the input pack.
+ * - `x`: the input pack, which may have the size `prefix`.
  * - `work`: 3 scratch packs.
  *
  * The generator's argument `plain` is the address of the factor with which `NAME_read` converts a plain value to
@@ -179,8 +179,9 @@ export function inverseOfAllLanes(name: string, plain: number, packBytes: number
   const pack = (i: number): string => `(i32.add ${get('work')} (i32.const ${i * packBytes}))`;
   const [swapped, product, words] = [pack(0), pack(1), pack(2)];
   return `(func $${name}_inverse_all (export "${name}_inverse_all") (param $z i32) (param $x i32) (param $work i32) (result i32)
-  (call $${name}_swap0 ${swapped} ${get('x')})
-  (call $${name}_mul ${product} ${get('x')} ${swapped})
+  (call $${name}_reduce ${product} ${get('x')})
+  (call $${name}_swap0 ${swapped} ${product})
+  (call $${name}_mul ${product} ${product} ${swapped})
   (call $${name}_write ${words} (i32.const 0) ${product})
   (if (call $${name}_invert_words ${words}) (then (return (i32.const 1))))
   (call $${name}_read ${product} ${words} (i32.const 0) (i32.const ${plain}))

@@ -27,7 +27,7 @@ import { inverseOfAllLanes, laneSwap, wordInversion } from './inversion.ts';
 import { msmKernels } from './msm-kernels.ts';
 import { nttKernels } from './ntt-kernels.ts';
 import { pairingFunctions } from './pairing-control.ts';
-import { fusedPointKernels } from './point-addition.ts';
+import { fusedPointKernels, pointProducts } from './point-addition.ts';
 import { pointFunctions } from './point-addition-batches.ts';
 import { poseidonKernels } from './poseidon-kernels.ts';
 import { qapKernels } from './qap-kernels.ts';
@@ -51,7 +51,7 @@ export function generateModule(options: ModuleOptions): { readonly text: string;
     (['g1', 'g2'] as const).flatMap((curve, i) =>
       fusedPointKernels({ curve, parts: i === 0 ? 1 : 2, modulus: Q, target: options, pool }),
     );
-  return assemble(options, fmaRepresentation(), [steps]);
+  return assemble(options, fmaRepresentation(), [steps, (pool) => pointProducts(Q, options, pool)]);
 }
 
 /** Builds and validates a module. `steps` generates the fused point-addition kernels, if the module has them. */

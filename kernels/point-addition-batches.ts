@@ -56,13 +56,9 @@ interface Steps {
    * G2, by the denominator's norm) and writes the result to address `after`.
    */
   multiply(after: string, before: string): string;
-  /**
-   * Generates the backward step. The arguments are addresses:
-   * - `into`: receives the inverse of the current denominator.
-   * - `after`: holds the inverse of the prefix product that includes the current denominator.
-   * - `before`: holds the prefix product without that denominator. The step replaces this product with its inverse.
-   */
-  invert(into: string, after: string, before: string): string;
+  /** Generates the reverse step, which turns the inverse of the product at `after` into that of the product at `before`. */
+  divide(before: string, after: string): string;
+  /** `inverse` holds the inverse of the denominator (in G2, of its norm), and may be overwritten. */
   slope(into: string, inverse: string): string;
   abscissa(into: string, slope: string): string;
   finish(slope: string, x3: string): string;
@@ -96,7 +92,13 @@ export function pointFunctions(options: CurveOptions): string {
     (br_if $touch ${get('left')}))`;
   };
 
-  /** Generates the forward pass, the shared inversion and the backward pass. */
+  /** Generates the inverse of the last denominator in the product at `before`, which already holds its own inverse. */
+  const invertNext = `(call $${options.fused ? 'point' : 'fq'}_mul ${t} ${get('before')} ${plus(get('before'), -bytes)})`;
+
+  /**
+   * Generates the forward pass, the shared inversion and the backward pass. In the backward pass, no step needs the result
+   * of the step just before it, so the CPU can overlap them. The last iteration inverts scratch space, to no effect.
+   */
   const batch = (lists: readonly string[], steps: Steps): string => `
   (local $before i32) (local $left i32) ${ADDRESSES.map((a) => `(local $${a} i32)`).join(' ')}
   (local.set $before ${plus(get('work'), POINT_SCRATCH_PACKS * packBytes)})
@@ -111,12 +113,14 @@ export function pointFunctions(options: CurveOptions): string {
     ${[...lists.map((list) => step(list, 4 * lanes)), step('before', bytes), step('left', -1)].join(' ')}
     (br_if $forward ${get('left')}))
   (if (call $fq_inverse_all ${get('before')} ${get('before')} ${get('work')}) (then (return (i32.const 1))))
+  ${invertNext}
   (loop $backward
     ${[...lists.map((list) => step(list, -4 * lanes)), step('before', -bytes), step('n', -1)].join(' ')}
     ${steps.begin}
-    ${steps.invert(t, plus(get('before'), bytes), get('before'))}
     ${steps.slope(slope, t)}
+    ${steps.divide(get('before'), plus(get('before'), bytes))}
     ${steps.abscissa(x3, slope)}
+    ${invertNext}
     ${steps.finish(slope, x3)}
     (br_if $backward ${get('n')}))
   (i32.const 0)`;
@@ -159,6 +163,8 @@ function copyLimbs({ parts, sizes: { cellBytes } }: CurveOptions): string {
     (br $next)))`;
 }
 
+type Division = Pick<Steps, 'multiply' | 'divide' | 'slope'>;
+
 interface BatchSteps {
   readonly adding: Steps;
   readonly doubling: Steps;
@@ -174,13 +180,13 @@ function fusedSteps({ name, parts, sizes: { packBytes } }: CurveOptions): BatchS
   const slot = (i: number): string => plus(get('work'), (20 + i * parts) * packBytes);
   const [factor, scratch, slopeTimesRun] = [slot(3), slot(4), slot(5)];
   const call = (suffix: string, ...args: readonly string[]): string => `(call $${name}_${suffix} ${args.join(' ')})`;
-  const mul = (into: string, a: string, b: string): string => `(call $fq_mul ${into} ${a} ${b})`;
+  const scale = (into: string, a: string, reduced: string): string => `(call $point_scale ${into} ${a} ${reduced})`;
   const begin = { adding: `${take('t', 'targets')} ${take('o', 'operands')}`, doubling: take('t', 'targets') };
 
   if (parts === 1) {
-    const chained = (chain: string, points: readonly string[]): Pick<Steps, 'multiply' | 'invert'> => ({
+    const chained = (chain: string, points: readonly string[]): Pick<Steps, 'multiply' | 'divide'> => ({
       multiply: (after, before) => call(chain, after, before, ...points),
-      invert: (into, after, before) => `${mul(into, after, before)} ${call(chain, before, after, ...points)}`,
+      divide: (before, after) => call(chain, before, after, ...points),
     });
     const finish = (slope: string, x3: string): string => call('finish', slope, x3, t);
     return {
@@ -194,25 +200,27 @@ function fusedSteps({ name, parts, sizes: { packBytes } }: CurveOptions): BatchS
       doubling: {
         begin: begin.doubling,
         ...chained('chain_double', [t]),
-        slope: (into, inverse) => `${call('triple_square', factor, t)} ${mul(into, inverse, factor)}`,
+        slope: (into, inverse) => `${call('triple_square', factor, t)} ${scale(into, inverse, factor)}`,
         abscissa: (into, slope) => call('abscissa', into, slope, t, t),
         finish,
       },
     };
   }
   const product = (into: string, a: string, b: string): string => call('product', into, a, b, scratch);
-  const normed = (norm: string, conjugate: string, points: readonly string[]): Pick<Steps, 'multiply' | 'invert'> => ({
+  /** `numerator` is code that writes the slope's numerator to `factor`. */
+  const normed = (norm: string, conjugate: string, points: readonly string[], numerator: string): Division => ({
     multiply: (after, before) => {
       const normAt = plus(after, packBytes);
-      return `${call(norm, normAt, ...points)} ${mul(after, before, normAt)}`;
+      return `${call(norm, normAt, ...points)} ${scale(after, before, normAt)}`;
     },
-    invert: (into, after, before) =>
+    divide: (before, after) => scale(before, after, plus(after, packBytes)),
+    slope: (into, inverse) =>
       [
-        mul(scratch, after, before),
-        mul(before, after, plus(after, packBytes)),
         call(conjugate, factor, ...points),
-        mul(into, factor, scratch),
-        mul(plus(into, packBytes), plus(factor, packBytes), scratch),
+        scale(plus(inverse, packBytes), inverse, plus(factor, packBytes)),
+        scale(inverse, inverse, factor),
+        numerator,
+        product(into, factor, inverse),
       ].join(' '),
   });
   const finish = (slope: string, x3: string): string =>
@@ -220,15 +228,13 @@ function fusedSteps({ name, parts, sizes: { packBytes } }: CurveOptions): BatchS
   return {
     adding: {
       begin: begin.adding,
-      ...normed('norm', 'width', [t, o]),
-      slope: (into, inverse) => `${call('rise', factor, t, o, get('operands'))} ${product(into, factor, inverse)}`,
+      ...normed('norm', 'width', [t, o], call('rise', factor, t, o, get('operands'))),
       abscissa: (into, slope) => call('abscissa', into, slope, t, o),
       finish,
     },
     doubling: {
       begin: begin.doubling,
-      ...normed('norm_twice', 'twice', [t]),
-      slope: (into, inverse) => `${call('triple_square', factor, t)} ${product(into, factor, inverse)}`,
+      ...normed('norm_twice', 'twice', [t], call('triple_square', factor, t)),
       abscissa: (into, slope) => call('abscissa', into, slope, t, t),
       finish,
     },
@@ -248,13 +254,16 @@ function composedSteps({ field, parts, sizes }: CurveOptions): BatchSteps {
   const fq = (suffix: string, ...args: readonly string[]): string => `(call $fq_${suffix} ${args.join(' ')})`;
   const [targets, operands] = [get('targets'), get('operands')];
 
-  /** Builds `multiply` and `invert`. `computeDivisor` is code that writes the slope's denominator to `divisor`. */
-  const divided = (computeDivisor: string): Pick<Steps, 'multiply' | 'invert'> => {
+  /**
+   * `computeDivisor` is code that writes the slope's denominator to `divisor`, and `slope` multiplies the numerator by the
+   * denominator's inverse.
+   */
+  const divided = (computeDivisor: string, slope: Steps['slope']): Division => {
     if (parts === 1) {
       return {
         multiply: (after, before) => `${computeDivisor} ${fq('mul', after, before, divisor)}`,
-        invert: (into, after, before) =>
-          `${computeDivisor} ${fq('mul', into, after, before)} ${fq('mul', before, after, divisor)}`,
+        divide: (before, after) => `${computeDivisor} ${fq('mul', before, after, divisor)}`,
+        slope,
       };
     }
     const [real, imaginary] = [divisor, plus(divisor, packBytes)];
@@ -269,17 +278,17 @@ function composedSteps({ field, parts, sizes }: CurveOptions): BatchSteps {
           fq('mul', after, before, norm),
         ].join(' ');
       },
-      invert: (into, after, before) =>
+      divide: (before, after) => fq('mul', before, after, plus(after, packBytes)),
+      slope: (into, inverse) =>
         [
           computeDivisor,
-          fq('mul', scratch, after, before),
-          fq('mul', before, after, plus(after, packBytes)),
-          fq('mul', into, real, scratch),
-          fq('neg', scratch, scratch),
-          fq('mul', plus(into, packBytes), imaginary, scratch),
+          fq('neg', scratch, inverse),
+          fq('mul', plus(inverse, packBytes), imaginary, scratch),
+          fq('mul', inverse, real, inverse),
           // Reduce both components of the inverse, because the Fq2 kernels require reduced operands.
-          fq('reduce', into, into),
-          fq('reduce', plus(into, packBytes), plus(into, packBytes)),
+          fq('reduce', inverse, inverse),
+          fq('reduce', plus(inverse, packBytes), plus(inverse, packBytes)),
+          slope(into, inverse),
         ].join(' '),
     };
   };
@@ -290,26 +299,26 @@ function composedSteps({ field, parts, sizes }: CurveOptions): BatchSteps {
   return {
     adding: {
       begin: `${call('gather', x1, targets, x)} ${call('gather', x2, operands, x)}`,
-      ...divided(call('sub', divisor, x2, x1)),
-      slope: (into, inverse) =>
+      ...divided(call('sub', divisor, x2, x1), (into, inverse) =>
         [
           call('gather', y1, targets, y),
           call('gather_signed', y2, operands, y),
           call('mulsub', into, inverse, y2, y1),
         ].join('\n    '),
+      ),
       abscissa: (into, slope) => call('sqrsub2', into, slope, x1, x2),
       finish,
     },
     doubling: {
       begin: call('gather', y1, targets, y),
-      ...divided(call('add', divisor, y1, y1)),
-      slope: (into, inverse) =>
+      ...divided(call('add', divisor, y1, y1), (into, inverse) =>
         [
           call('gather', x1, targets, x),
           call('sqr', scratch, x1),
           call('triple', scratch, scratch),
           call('mul', into, scratch, inverse),
         ].join('\n    '),
+      ),
       abscissa: (into, slope) => call('sqrsub2', into, slope, x1, x1),
       finish,
     },

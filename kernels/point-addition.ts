@@ -13,14 +13,16 @@
  *   twice   conjugate of 2 * y1        run    x1 - x3
  * The slope's denominators are conjugated because 1 / d = conjugate(d) / norm(d).
  *
+ * Products take one Montgomery step (see fma-arithmetic.ts), and the generator checks the larger bounds that result.
+ *
  * The kernel `product` uses Karatsuba multiplication, and its result must not alias its operands. The kernel calls
- * `fq_mul` for two of its three Fq products instead of inlining them, so that the code of a point addition fits in the
+ * `point_scale` for two of its three Fq products instead of inlining them, so that the code of a point addition fits in the
  * L1 cache and does not run out of registers. On Node 20, this reduced the time per addition from 880 ns to 700 ns.
  */
 
 import type { Size } from './arithmetic.ts';
 import { get } from './control.ts';
-import { CELL_BYTES, type Element, FmaArithmetic, LIMBS } from './fma-arithmetic.ts';
+import { CELL_BYTES, type Element, FmaArithmetic, LIMBS, type MontgomerySteps } from './fma-arithmetic.ts';
 import type { IrBuilder } from './ir.ts';
 import { type ConstantPool, kernelFunction, type Target } from './wat.ts';
 
@@ -40,6 +42,16 @@ export interface PointKernelOptions {
   /** Prefix of the kernel names: g1 or g2. */
   readonly curve: string;
   readonly parts: 1 | 2;
+}
+
+/** Generates the two multiplications in Fq, z = x * y, that both groups use. */
+export function pointProducts(modulus: bigint, target: Target, pool: ConstantPool): string[] {
+  const product = (name: string, z: Size, x: Size, y: Size): string =>
+    kernelFunction(name, ['z', 'x', 'y'], target, pool, (ir) => {
+      const F = new FmaArithmetic(ir, modulus, 1);
+      F.store('z', F.mul(F.load('x', x), F.load('y', y)), z);
+    });
+  return [product('point_mul', 'partial', 'prefix', 'prefix'), product('point_scale', 'prefix', 'partial', 'reduced')];
 }
 
 export function fusedPointKernels(options: PointKernelOptions): string[] {
@@ -76,9 +88,10 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
     suffix: string,
     parameters: readonly string[],
     body: (F: FmaArithmetic, ir: IrBuilder) => void,
+    steps: MontgomerySteps = 1,
   ): string =>
     kernelFunction(`${curve}_${suffix}`, parameters, target, pool, (ir) => {
-      body(new FmaArithmetic(ir, modulus), ir);
+      body(new FmaArithmetic(ir, modulus, steps), ir);
     });
   const store = (F: FmaArithmetic, ir: IrBuilder, element: Element, size: Size, part = 0): void => {
     F.require(size === 'reduced' ? F.reduce(element) : element, size).forEach((limb, i) => {
@@ -106,13 +119,19 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
     parameters: readonly string[],
     root: (F: FmaArithmetic, ir: IrBuilder) => Parts,
     finish: (F: FmaArithmetic, ir: IrBuilder, square: Element, part: number) => Element,
+    steps?: MontgomerySteps,
   ): string[] => {
     const all = ['z', ...parameters];
     const name = (part: number): string => (parts === 1 ? suffix : `${suffix}_${part}`);
     const functions = Array.from({ length: parts }, (_, part) =>
-      kernel(name(part), all, (F, ir) => {
-        store(F, ir, finish(F, ir, square(F, root(F, ir))[part] as Element, part), 'reduced', part);
-      }),
+      kernel(
+        name(part),
+        all,
+        (F, ir) => {
+          store(F, ir, finish(F, ir, square(F, root(F, ir))[part] as Element, part), 'reduced', part);
+        },
+        steps,
+      ),
     );
     if (parts === 1) return functions;
     const signature = all.map((parameter) => `(param $${parameter} i32)`).join(' ');
@@ -147,7 +166,7 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
     return gather(F, ir, targets, 'y').map((y, part) => (part === 0 ? F.lazyAdd(y, y) : F.neg(F.lazyAdd(y, y))));
   };
   const run = (F: FmaArithmetic, ir: IrBuilder): Parts => sub(F, gather(F, ir, targets, 'x'), load(F, 'x3', 'reduced'));
-  const x = (F: FmaArithmetic): Parts => load(F, 'x', parts === 1 ? 'stored' : 'reduced');
+  const x = (F: FmaArithmetic): Parts => load(F, 'x', parts === 1 ? 'partial' : 'reduced');
   /**
    * Returns the norm of the Fq2 `element`: the sum of the squares of its two components. Carries are propagated first,
    * because the limb products would otherwise be too large to compute exactly.
@@ -160,6 +179,7 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
       ['t0', 't1'],
       (F, ir) => gather(F, ir, targets, 'x'),
       (F, _, squared) => F.lazyAdd(F.lazyAdd(squared, squared), squared),
+      2,
     ),
     ...squareOf('abscissa', ['x', ...ADDRESSES], x, (F, ir, squared, part) => {
       const [x1, x2] = [targets, operands].map((points) => gather(F, ir, points, 'x')[part] as Element);
@@ -170,18 +190,18 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
     const times = (F: FmaArithmetic, a: Parts, b: Parts): Parts => zip(a, b, (left, right) => F.mul(left, right));
     return [
       ...squares,
-      into('chain', ['x', ...ADDRESSES], 'stored', (F, ir) => times(F, x(F), width(F, ir))),
-      into('chain_double', ['x', 't0', 't1'], 'stored', (F, ir) => times(F, x(F), twice(F, ir))),
-      into('slope', ['x', ...ADDRESSES, 'signs'], 'stored', (F, ir) => times(F, x(F), rise(F, ir))),
+      into('chain', ['x', ...ADDRESSES], 'prefix', (F, ir) => times(F, load(F, 'x', 'prefix'), width(F, ir))),
+      into('chain_double', ['x', 't0', 't1'], 'prefix', (F, ir) => times(F, load(F, 'x', 'prefix'), twice(F, ir))),
+      into('slope', ['x', ...ADDRESSES, 'signs'], 'partial', (F, ir) => times(F, x(F), rise(F, ir))),
       kernel('finish', ['slope', 'x3', 't0', 't1'], (F, ir) => {
-        const slopeTimesRun = times(F, load(F, 'slope', 'stored'), run(F, ir));
+        const slopeTimesRun = times(F, load(F, 'slope', 'partial'), run(F, ir));
         storePoint(F, ir, load(F, 'x3', 'reduced'), sub(F, slopeTimesRun, gather(F, ir, targets, 'y')));
       }),
     ];
   }
-  const partial = (part: 0 | 1): string => {
+  const partProduct = (part: 0 | 1): string => {
     const [at, a, b] = ['scratch', 'x', 'y'].map((p) => `(i32.add ${get(p)} (i32.const ${part * PART_BYTES}))`);
-    return `(call $fq_mul ${at} ${a} ${b})`;
+    return `(call $point_scale ${at} ${b} ${a})`;
   };
   return [
     ...squares,
@@ -193,14 +213,14 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
     into('run', ['x3', 't0', 't1'], 'reduced', run),
     into('cross', ['x', 'y', 'scratch'], 'reduced', (F) => {
       const [a0, a1] = x(F) as readonly [Element, Element];
-      const [b0, b1] = load(F, 'y', 'stored') as readonly [Element, Element];
-      const [real, imaginary] = load(F, 'scratch', 'stored') as readonly [Element, Element];
+      const [b0, b1] = load(F, 'y', 'prefix') as readonly [Element, Element];
+      const [real, imaginary] = load(F, 'scratch', 'prefix') as readonly [Element, Element];
       // Propagate the carries of one sum, or the limb products would be too large to compute exactly.
-      const sums = F.mul(F.lazyAdd(a0, a1), F.carry(F.lazyAdd(b0, b1)));
+      const sums = F.mul(F.carry(F.lazyAdd(a0, a1)), F.lazyAdd(b0, b1));
       return [F.lazySub(real, imaginary), F.lazySub(F.lazySub(sums, real), imaginary)];
     }),
     `(func $${curve}_product (param $z i32) (param $x i32) (param $y i32) (param $scratch i32)
-  ${partial(0)} ${partial(1)} (call $${curve}_cross ${['z', 'x', 'y', 'scratch'].map(get).join(' ')}))`,
+  ${partProduct(0)} ${partProduct(1)} (call $${curve}_cross ${['z', 'x', 'y', 'scratch'].map(get).join(' ')}))`,
     kernel('finish', ['fallen', 'x3', 't0', 't1'], (F, ir) => {
       storePoint(F, ir, load(F, 'x3', 'reduced'), sub(F, load(F, 'fallen', 'reduced'), gather(F, ir, targets, 'y')));
     }),

@@ -110,7 +110,7 @@ const OPERATIONS: readonly Bounded[] = [
  * Cases that store an element with f64 limbs. Limb i has the bound under test, and the other limbs have their usual
  * bounds.
  */
-const STORES: readonly Bounded[] = (['reduced', 'stored', 'wide'] as const).flatMap((size) =>
+const STORES: readonly Bounded[] = (['reduced', 'stored', 'prefix', 'partial', 'wide'] as const).flatMap((size) =>
   Array.from({ length: LIMBS }, (_, i): Bounded => {
     const limbMax = (j: number): bigint => new FmaArithmetic(new IrBuilder(), Q).limbMax(j, size);
     return {
