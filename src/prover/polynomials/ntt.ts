@@ -32,6 +32,12 @@ import { AddressCounter, copyBytes, type PackShape, writePack, writePlainPack } 
 /** Default maximum number of elements per row of an NTT array, chosen so that a row fits in a CPU core's cache. */
 const ROW_MAX = 8192;
 
+/**
+ * Returns the default row size. A single row needs no scaling. Otherwise short rows are faster, because their twiddle
+ * factors also stay in the cache, until the many rows slow down the stages between them.
+ */
+const rowSizeOf = (size: number): number => (size <= ROW_MAX ? size : Math.min(ROW_MAX, Math.max(2048, size / 64)));
+
 const TWIDDLE_DIGIT = 1n << 51n;
 
 export interface Domain {
@@ -64,7 +70,7 @@ export interface Domain {
 }
 
 export interface DomainOptions {
-  /** Maximum number of elements per row of an NTT array, a power of two. Defaults to ROW_MAX. */
+  /** Maximum number of elements per row of an NTT array, a power of two. The default is at most ROW_MAX. */
   readonly rowMax?: number;
   /** Whether the forward NTT evaluates on a coset of the domain (see `Domain.isShifted`). Defaults to true. */
   readonly isShifted?: boolean;
@@ -83,7 +89,7 @@ export function layOutDomain(
   const bits = Math.log2(size);
   if (!Number.isInteger(bits) || bits < 1)
     throw new RangeError(`the domain size must be a power of two and at least 2, got ${size}`);
-  const rowSize = Math.min(size, options.rowMax ?? ROW_MAX);
+  const rowSize = Math.min(size, options.rowMax ?? rowSizeOf(size));
   const lanes = rowSize >= shape.lanes ** 2 ? shape.lanes : 1;
   const rows = size / rowSize;
   const addresses = new AddressCounter(at);

@@ -24,10 +24,10 @@ const OVERHANG = 0.07;
 /** A smaller part would spend most of its time in the call and the bucket reduction. */
 const PART_COST_MIN = 10_000;
 /**
- * Limit on the additions of one part, which are those of about 2^19 scalars. A thread can move to another proof only
- * between parts. Halving the limit would add 5% to the work.
+ * A thread's share is divided into parts of about this many additions, those of 2^19 scalars, because a thread can move to
+ * another proof only between parts. Parts of half that size would add 5% to the work.
  */
-const PART_ADDITIONS_MAX = 10_000_000;
+const PART_ADDITIONS = 10_000_000;
 
 export interface MsmCost {
   readonly points: number;
@@ -107,7 +107,7 @@ export function partitionMsms(
       const remaining = costFrom(name, from);
       const room = Math.max(PART_COST_MIN, level - load);
       const share = remaining <= room + Math.max(OVERHANG * level, PART_COST_MIN / 2) ? remaining : room;
-      const cost = share / Math.ceil(share / (PART_ADDITIONS_MAX * additionCost(name)));
+      const cost = share / Math.max(1, Math.round(share / (PART_ADDITIONS * additionCost(name))));
       const to = cost === remaining ? msm.points : Math.max(from + 1, entryAt(msm, costBefore(msm, from) + cost));
       parts.push({ name, from, to, cost: remaining - costFrom(name, to) });
       loads[loads.indexOf(load)] = load + cost;
