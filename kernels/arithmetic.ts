@@ -4,8 +4,8 @@
  * An element in memory belongs to one of five classes (`Size`), each with a bound on the element's magnitude:
  *   reduced   a result of `reduce`, a point coordinate or a constant
  *   stored    a result of `mul` whose factors are in the class `reduced` or `stored`
- *   prefix    a running product in a batch of point additions, whose products are only partly reduced
- *   partial   any other product in such a batch
+ *   prefix    a partly reduced product in a batch of point additions, such as the running product of its denominators
+ *   partial   a larger product in such a batch
  *   wide      an unreduced sum or difference, as written by an NTT stage that skips the reduction
  * Between a load and a store an element may be lazy: a sum or difference without carry propagation, usable as a factor
  * of one product. The generator throws InexactError if a lazy value can exceed its bounds.

@@ -14,8 +14,8 @@
  *
  * Reduction first divides by 2^153: it multiplies 51-bit digit i of the product, for i = 0, 1, 2, by 2^(51 * (i - 3))
  * mod p, which takes 15 independent limb products. Two Montgomery steps then divide by 2^102. The CPU is partly idle
- * during these steps, because their instructions depend on each other. Where the result may be larger by about p / 2, a
- * fourth digit is therefore folded in the same way, and only one step remains.
+ * during these steps, because their instructions depend on each other. Where the result may be larger, a fourth digit is
+ * therefore folded in the same way, and only one step remains. In Fq, that adds at most p / 2 to the result.
  */
 
 import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
@@ -48,7 +48,7 @@ const LIMB_MAX = HALF_DIGIT + 64n;
  * limb of p / 2. In the same units, the top limb bounds are:
  *   reduced   0.379: a result of `reduce`
  *   stored    0.62: a product a * b, where a is `stored` and b is `stored` or a difference of two `reduced` elements
- *   prefix    1.23: a `prefix` element times such a difference, with one Montgomery step, for which 0.378 becomes 0.756
+ *   prefix    1.23: a `prefix` element times such a difference, with one Montgomery step (in Fq, 0.756 replaces 0.378)
  *   partial   1.52: a product of two `prefix` elements, with one step
  *   wide      1.6, with lower limbs of twice the usual size: the output of an NTT stage that skips the reduction
  */

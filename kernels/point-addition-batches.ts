@@ -92,12 +92,13 @@ export function pointFunctions(options: CurveOptions): string {
     (br_if $touch ${get('left')}))`;
   };
 
-  /** Generates the inverse of the last denominator in the product at `before`, which already holds its own inverse. */
+  /** Sets `t` to the inverse of the next denominator: the inverted product at `before` times the product that precedes it. */
   const invertNext = `(call $${options.fused ? 'point' : 'fq'}_mul ${t} ${get('before')} ${plus(get('before'), -bytes)})`;
 
   /**
    * Generates the forward pass, the shared inversion and the backward pass. In the backward pass, no step needs the result
-   * of the step just before it, so the CPU can overlap them. The last iteration inverts scratch space, to no effect.
+   * of the step just before it, so the CPU can overlap them. The last iteration computes `t` from scratch space, and
+   * does not use it.
    */
   const batch = (lists: readonly string[], steps: Steps): string => `
   (local $before i32) (local $left i32) ${ADDRESSES.map((a) => `(local $${a} i32)`).join(' ')}

@@ -13,11 +13,12 @@
  *   twice   conjugate of 2 * y1        run    x1 - x3
  * The slope's denominators are conjugated because 1 / d = conjugate(d) / norm(d).
  *
- * Products take one Montgomery step (see fma-arithmetic.ts), and the generator checks the larger bounds that result.
+ * Most products take one Montgomery step (see fma-arithmetic.ts). The generator checks the bounds within each kernel. It
+ * does not check that a kernel loads each value with a size at least as large as the one with which it was stored.
  *
  * The kernel `product` uses Karatsuba multiplication, and its result must not alias its operands. The kernel calls
- * `point_scale` for two of its three Fq products instead of inlining them, so that the code of a point addition fits in the
- * L1 cache and does not run out of registers. On Node 20, this reduced the time per addition from 880 ns to 700 ns.
+ * `point_scale` for two of its three Fq products instead of inlining them, so that the code of a point addition fits in
+ * the L1 cache and does not run out of registers. On Node 20, this saves a fifth of an addition's time.
  */
 
 import type { Size } from './arithmetic.ts';
@@ -179,6 +180,7 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
       ['t0', 't1'],
       (F, ir) => gather(F, ir, targets, 'x'),
       (F, _, squared) => F.lazyAdd(F.lazyAdd(squared, squared), squared),
+      // After one step, the triple would be too large to reduce exactly.
       2,
     ),
     ...squareOf('abscissa', ['x', ...ADDRESSES], x, (F, ir, squared, part) => {

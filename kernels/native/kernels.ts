@@ -1,7 +1,7 @@
 /**
  * Generates the arithmetic of the native tiers: the formulas of the `fma2` module, on four or eight lanes. The
  * representation and its bounds are the same, so these tiers can work on the same data. addon.c has the loops that call
- * these kernels.
+ * these kernels. All products take two Montgomery steps, because one step needs more kernels and is slower here.
  */
 import { Q, R } from '../../src/common/core/index.ts';
 import { POINT_SCRATCH_PACKS, TWIDDLE_BYTES } from '../../src/prover/kernels/layout-constants.ts';

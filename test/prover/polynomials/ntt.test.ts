@@ -215,7 +215,7 @@ describe('kernel NTTs', () => {
     const kernels = modules[random.below(modules.length)] as Kernels;
     const n = 2 ** 15;
     const transforms = new Transforms(kernels, n);
-    assert.equal(transforms.domain.rows, 4);
+    assert.equal(transforms.domain.rows, 16);
     const hot = random.below(n);
     transforms.load(Array.from({ length: n }, (_, i) => (i === hot ? 5n : 0n)));
     transforms.inverse();

@@ -24,8 +24,8 @@ const OVERHANG = 0.07;
 /** A smaller part would spend most of its time in the call and the bucket reduction. */
 const PART_COST_MIN = 10_000;
 /**
- * A thread's share is divided into parts of about this many additions, those of 2^19 scalars, because a thread can move to
- * another proof only between parts. Parts of half that size would add 5% to the work.
+ * A thread can move to another proof only between parts. Its share is therefore divided into parts of about this many
+ * additions (those of 2^19 scalars), and at most half as many again. Parts of half the size would add 5% to the work.
  */
 const PART_ADDITIONS = 10_000_000;
 
