@@ -13,7 +13,7 @@
  */
 
 import { Fr } from '../bn254/index.ts';
-import { COEFFICIENT_BYTES, checkCoefficients, coefficientToStored, toWords } from '../formats/index.ts';
+import { COEFFICIENT_BYTES, checkCoefficients, coefficientToStored, R_WORDS, toWords } from '../formats/index.ts';
 import { FIELD_CELL_STRIDE, type Kernels, WORDS_BYTES } from '../kernels/index.ts';
 import { wipeMemory } from '../kernels/memory-regions.ts';
 import { AddressCounter, aligned, rangeOf, type Share, WHOLE, writeWords } from './kernel-memory.ts';
@@ -29,7 +29,7 @@ export type CoefficientChunks = () => Iterable<Uint8Array>;
 const DISTINCT_MAX = 65_536;
 /** Distance between consecutive stored field elements (cells), in the 16-byte units that the row programs use. */
 const REFERENCE_SHIFT = FIELD_CELL_STRIDE / 16;
-const SIGN = 0x8000_0000;
+const SIGN = 1 << 31;
 
 /** The address of a matrix's row program, and the program's length in 32-bit words. */
 export interface SparseMatrix {
@@ -54,20 +54,24 @@ const ZERO = 0;
 const ONE = -1;
 const MINUS_ONE = -2;
 
+/** Rows of one matrix whose bands have the same shape. A row with fewer terms is padded. */
+interface RowGroup {
+  /** Number of terms that need a multiplication. */
+  readonly products: number;
+  /** Number of terms with coefficient +-1, which need no multiplication. */
+  readonly units: number;
+  readonly rows: Uint32Array;
+}
+
 /** The result of the first pass over the coefficients. It is plain data, so another thread can make the second pass. */
 export interface RowCounts {
-  /** Number of terms that need a multiplication, by matrix and row. */
-  readonly products: Uint32Array;
-  /** Number of terms with coefficient +-1, which need no multiplication, by matrix and row. */
-  readonly units: Uint32Array;
   readonly cells: number;
-  /** For each matrix, the indices of the non-empty rows in the order in which the kernel evaluates them. */
-  readonly orders: readonly Uint32Array[];
-  readonly programWords: readonly number[];
+  /** For each matrix, the non-empty rows in the order in which the kernel evaluates them. */
+  readonly groups: readonly (readonly RowGroup[])[];
 }
 
 /**
- * A two-pass builder of row programs: the constructor counts the terms and sorts the rows, and `write` encodes the
+ * A two-pass builder of row programs: the constructor counts the terms and groups the rows, and `write` encodes the
  * rows.
  */
 export class SparseRowsBuilder {
@@ -88,23 +92,33 @@ export class SparseRowsBuilder {
 
   #count(): RowCounts {
     const { size } = this.#domain;
-    const terms = { products: new Uint32Array(2 * size), units: new Uint32Array(2 * size) };
+    const terms = new Uint32Array(4 * size);
     const cells = new CoefficientCells();
-    for (const entries of this.#checkedChunks()) countTerms(terms, size, entries, cells);
-    const matrices = [0, 1].map((matrix) => termsOf(terms, size, matrix));
-    const orders = matrices.map(orderRows);
-    const programWords = matrices.map((matrix, i) => programLength(matrix, orders[i] as Uint32Array, this.#lanes));
-    return { ...terms, cells: cells.count, orders, programWords };
+    this.#forEachTerm(cells, (slot) => {
+      terms[slot] = (terms[slot] as number) + 1;
+    });
+    const groups = [0, 1].map((matrix) =>
+      groupRows(terms.subarray(2 * size * matrix, 2 * size * (matrix + 1)), this.#lanes),
+    );
+    return { cells: cells.count, groups };
   }
 
   /** One more than the index of the last non-empty row. */
   get rowsEnd(): number {
-    return this.counts.orders.reduce((end, order) => order.reduce((most, row) => Math.max(most, row + 1), end), 0);
+    return this.counts.groups.flat().reduce((end, { rows }) => Math.max(end, (rows.at(-1) as number) + 1), 0);
   }
 
   /** Size in bytes of the encoded matrices and their coefficient values, including alignment. */
   get bytes(): number {
-    return this.counts.programWords.reduce((sum, words) => sum + aligned(4 * words), 0) + aligned(this.#cellsBytes);
+    return this.#programWords.reduce((sum, words) => sum + aligned(4 * words), 0) + aligned(this.#cellsBytes);
+  }
+
+  /** The length of each matrix's row program. */
+  get #programWords(): number[] {
+    const lanes = this.#lanes;
+    const wordsOf = ({ products, units, rows }: RowGroup): number =>
+      Math.ceil(rows.length / lanes) * bandWords(lanes, products, units);
+    return this.counts.groups.map((groups) => groups.reduce((sum, group) => sum + wordsOf(group), 0));
   }
 
   /**
@@ -124,85 +138,93 @@ export class SparseRowsBuilder {
     const { size } = this.#domain;
     const coefficients = addresses.allocate(this.#cellsBytes);
     wipeMemory(kernels.memory, coefficients, this.#cellsBytes);
-    const programs = this.counts.programWords.map((words) => addresses.allocate(4 * words));
     const words = new Uint32Array(kernels.memory.buffer);
-
-    // For each matrix and row, `nextProduct` is the index in `words` for the next term that needs a multiplication.
-    // `nextUnit` is the index for the next term with coefficient +-1.
-    const nextProduct = new Uint32Array(2 * size);
-    const nextUnit = new Uint32Array(2 * size);
-    for (const [matrix, program] of programs.entries()) {
-      // A product term of zeros has the coefficient 0, and so serves as padding.
-      wipeMemory(kernels.memory, program, 4 * (this.counts.programWords[matrix] as number));
-      this.#writeBands(words, program / 4, matrix, termsOf({ products: nextProduct, units: nextUnit }, size, matrix));
-    }
-
-    const cells = new CoefficientCells();
+    const next = new Uint32Array(4 * size);
+    const matrices = this.#programWords.map((length, matrix) => {
+      const program = addresses.allocate(4 * length);
+      let at = program / 4;
+      for (const group of this.counts.groups[matrix] ?? [])
+        at = this.#writeBands(words, at, group, next.subarray(2 * size * matrix));
+      return { program, words: length };
+    });
+    const cells = new CoefficientCells((cell, value) =>
+      words.set(value, (coefficients + cell * FIELD_CELL_STRIDE) / 4),
+    );
     const lanes = this.#lanes;
-    const encodeTerms = (entries: Uint32Array): void => {
-      for (let at = 0; at < entries.length; at += ENTRY_WORDS) {
-        const index = (entries[at] as number) * size + (entries[at + 1] as number);
-        const wire = (entries[at + 2] as number) * REFERENCE_SHIFT;
-        const firstUnused = cells.count;
-        const cell = cells.indexOf(entries, at + 3);
-        if (cell > 0) {
-          // Store the raw 32 bytes in a new cell. `#convert` converts them in place below.
-          if (cell === firstUnused)
-            words.set(entries.subarray(at + 3, at + ENTRY_WORDS), (coefficients + cell * FIELD_CELL_STRIDE) / 4);
-          const next = nextProduct[index] as number;
-          words[next] = wire;
-          words[next + lanes] = cell * REFERENCE_SHIFT;
-          nextProduct[index] = next + 2 * lanes;
-        } else if (cell !== ZERO) {
-          const next = nextUnit[index] as number;
-          words[next] = cell === MINUS_ONE ? wire | SIGN : wire;
-          nextUnit[index] = next + lanes;
-        }
-      }
-    };
-    for (const entries of this.#checkedChunks()) encodeTerms(entries);
+    this.#forEachTerm(cells, (slot, wire, cell) => {
+      const index = next[slot] as number;
+      words[index] = (wire * REFERENCE_SHIFT) | (cell === MINUS_ONE ? SIGN : 0);
+      if (cell > 0) words[index + lanes] = cell * REFERENCE_SHIFT;
+      next[slot] = index + (cell > 0 ? 2 * lanes : lanes);
+    });
     this.#convert(kernels, coefficients, work);
-    return {
-      matrices: [
-        { program: programs[0] as number, words: this.counts.programWords[0] as number },
-        { program: programs[1] as number, words: this.counts.programWords[1] as number },
-      ],
-      coefficients,
-      wires: this.#wires,
-    };
+    return { matrices: matrices as [SparseMatrix, SparseMatrix], coefficients, wires: this.#wires };
   }
 
-  /** Writes the headers and the unit padding of a matrix's bands from `words[start]` on, and each row's first indices to `next`. */
-  #writeBands(words: Uint32Array, start: number, matrix: number, next: TermCounts): void {
+  /**
+   * Validates the entries, and calls `visit` for each nonzero term. `slot` is twice the term's row, counted over both
+   * matrices, plus 1 if the term is a unit.
+   */
+  #forEachTerm(cells: CoefficientCells, visit: (slot: number, wire: number, cell: number) => void): void {
+    const domainSize = this.#domain.size;
+    const wires = this.#wires;
+    const topLimit = R_WORDS[7] as number;
+    let first = 0;
+    // Signed words are small integers to V8, which are much faster in code that it has not optimized yet.
+    let entries: Int32Array = new Int32Array();
+    const visitEntry = (_: number, i: number): void => {
+      const at = i * ENTRY_WORDS;
+      const matrix = (entries[at] as number) >>> 0;
+      const row = (entries[at + 1] as number) >>> 0;
+      const wire = (entries[at + 2] as number) >>> 0;
+      const top = (entries[at + ENTRY_WORDS - 1] as number) >>> 0;
+      const isClearlyValid = matrix < 2 && row < domainSize && wire < wires && top < topLimit;
+      if (!isClearlyValid) {
+        const entry = new Uint8Array(entries.buffer, entries.byteOffset + 4 * at, COEFFICIENT_BYTES);
+        checkCoefficients(entry, first + i, { domainSize, wires });
+      }
+      const cell = cells.indexOf(entries, at + 3);
+      if (cell !== ZERO) visit(2 * (matrix * domainSize + row) + (cell > 0 ? 0 : 1), wire, cell);
+    };
+    for (const chunk of this.#chunks()) {
+      if (chunk.length % COEFFICIENT_BYTES !== 0)
+        throw new RangeError(
+          `a coefficient chunk must be a multiple of ${COEFFICIENT_BYTES} bytes, got ${chunk.length}`,
+        );
+      const count = chunk.length / COEFFICIENT_BYTES;
+      entries = new Int32Array(chunk.buffer, chunk.byteOffset, count * ENTRY_WORDS);
+      repeat(count, visitEntry);
+      first += count;
+    }
+  }
+
+  /**
+   * Writes the bands of a group from `words[start]` on, with padding in place of their terms, and returns the index after
+   * them. Writes the indices for each row's first terms to `next`.
+   */
+  #writeBands(words: Uint32Array, start: number, { products, units, rows }: RowGroup, next: Uint32Array): number {
     const domain = this.#domain;
     const lanes = this.#lanes;
-    const order = this.counts.orders[matrix] as Uint32Array;
-    const terms = termsOf(this.counts, domain.size, matrix);
-    const zeroCell = this.#wires * REFERENCE_SHIFT;
-    // A lane without a row writes its sum to the spare pack after the array.
+    const length = bandWords(lanes, products, units);
+    const firstUnit = length - lanes * units;
+    const end = start + Math.ceil(rows.length / lanes) * length;
+    // Write one empty band, and copy it. A lane without a row writes its sum to the spare pack after the array, and a
+    // product of zeros has the coefficient 0.
     const spare = domain.rows * domain.rowPacks * domain.packBytes;
-    for (let i = 0, at = start; i < order.length; i += lanes) {
-      const products = bandTerms(terms.products, order, i, lanes);
-      const units = bandTerms(terms.units, order, i, lanes);
-      const firstProduct = at + 2 + lanes;
-      const firstUnit = firstProduct + 2 * lanes * products;
-      words[at] = products;
-      words[at + 1] = units;
-      for (let lane = 0; lane < lanes; lane++) {
-        let filled = 0;
-        let target = spare;
-        if (i + lane < order.length) {
-          const row = order[i + lane] as number;
-          next.products[row] = firstProduct + lane;
-          next.units[row] = firstUnit + lane;
-          filled = terms.units[row] as number;
-          target = elementOffset(domain, row);
-        }
-        words[at + 2 + lane] = target / 8;
-        for (; filled < units; filled++) words[firstUnit + filled * lanes + lane] = zeroCell;
-      }
-      at = firstUnit + units * lanes;
+    const band = words.subarray(start, start + length).fill(0);
+    band.set([products, units]);
+    band.fill(spare / 8, 2, 2 + lanes);
+    band.fill(this.#wires * REFERENCE_SHIFT, firstUnit);
+    for (let filled = length; start + filled < end; filled *= 2) {
+      words.copyWithin(start + filled, start, Math.min(start + filled, end - filled));
     }
+    rows.forEach((row, i) => {
+      const lane = start + Math.floor(i / lanes) * length + (i % lanes);
+      words[lane + 2] = elementOffset(domain, row) / 8;
+      next[2 * row] = lane + 2 + lanes;
+      next[2 * row + 1] = lane + firstUnit;
+    });
+    return end;
   }
 
   /**
@@ -227,81 +249,46 @@ export class SparseRowsBuilder {
       kernel.fr_spread(at, pack);
     }
   }
-
-  /**
-   * Yields the coefficient entries as 32-bit words. Validates the entries first, because their row and wire indices are
-   * used to compute addresses.
-   */
-  *#checkedChunks(): Generator<Uint32Array> {
-    let first = 0;
-    for (const chunk of this.#chunks()) {
-      if (chunk.length % COEFFICIENT_BYTES !== 0)
-        throw new RangeError(
-          `a coefficient chunk must be a multiple of ${COEFFICIENT_BYTES} bytes, got ${chunk.length}`,
-        );
-      checkCoefficients(chunk, first, { domainSize: this.#domain.size, wires: this.#wires });
-      first += chunk.length / COEFFICIENT_BYTES;
-      yield new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
-    }
-  }
 }
 
-type TermCounts = Pick<RowCounts, 'products' | 'units'>;
+/**
+ * Calls `visit` with each index below `count`. V8 optimizes a running loop twice, in place and for the next call, which
+ * takes longer than the whole pass over a small key. It optimizes a callback only once.
+ */
+const repeat = (count: number, visit: (_: number, i: number) => void): void => new Uint8Array(count).forEach(visit);
 
-function countTerms(
-  { products, units }: TermCounts,
-  size: number,
-  entries: Uint32Array,
-  cells: CoefficientCells,
-): void {
-  for (let at = 0; at < entries.length; at += ENTRY_WORDS) {
-    const index = (entries[at] as number) * size + (entries[at + 1] as number);
-    const cell = cells.indexOf(entries, at + 3);
-    const counts = cell > 0 ? products : units;
-    if (cell !== ZERO) counts[index] = (counts[index] as number) + 1;
+/** Groups the non-empty rows of a matrix by their numbers of terms. `terms` has the two numbers of each row. */
+function groupRows(terms: Uint32Array, lanes: number): RowGroup[] {
+  const groupOf = (rows: readonly number[]): RowGroup => {
+    const most = (kind: number): number =>
+      Math.max(...rows.slice(0, lanes).map((row) => terms[2 * row + kind] as number));
+    return { products: most(0), units: most(1), rows: Uint32Array.from(rows) };
+  };
+  const groups: RowGroup[] = [];
+  const rest: number[] = [];
+  for (const [, rows] of [...rowsByShape(terms)].sort(([a], [b]) => b - a)) {
+    rest.push(...rows.splice(0, rows.length % lanes));
+    if (rows.length > 0) groups.push(groupOf(rows));
   }
+  // The rows that fill no band of their own share one with rows of a similar shape.
+  for (let i = 0; i < rest.length; i += lanes) groups.push(groupOf(rest.slice(i, i + lanes).sort((a, b) => a - b)));
+  return groups;
 }
 
-/** Returns the counts of one matrix, which has `size` rows. */
-const termsOf = ({ products, units }: TermCounts, size: number, matrix: number): TermCounts => ({
-  products: products.subarray(matrix * size, (matrix + 1) * size),
-  units: units.subarray(matrix * size, (matrix + 1) * size),
-});
-
-/** Returns the non-empty rows of a matrix, ordered by decreasing term counts with a counting sort. */
-function orderRows({ products, units }: TermCounts): Uint32Array {
-  const buckets = new Map<number, number[]>();
-  for (let row = 0; row < products.length; row++) {
-    // The sort key clamps each count to 15 bits. Longer rows may be sorted imperfectly, which only adds padding.
-    const key = (Math.min(products[row] as number, 0x7fff) << 15) | Math.min(units[row] as number, 0x7fff);
-    if (key === 0) continue;
-    const rows = buckets.get(key);
+/** Returns the non-empty rows in ascending order, by a number that stands for their products and then their units. */
+function rowsByShape(terms: Uint32Array): Map<number, number[]> {
+  const shapes = new Map<number, number[]>();
+  repeat(terms.length / 2, (_, row) => {
+    const products = terms[2 * row] as number;
+    const units = terms[2 * row + 1] as number;
+    // A very long row has a shape of its own.
+    const shape = (products | units) >>> 15 === 0 ? (products << 15) | units : 2 ** 30 + row;
+    if (shape === 0) return;
+    const rows = shapes.get(shape);
     if (rows) rows.push(row);
-    else buckets.set(key, [row]);
-  }
-  const order = new Uint32Array([...buckets.values()].reduce((sum, rows) => sum + rows.length, 0));
-  let next = 0;
-  for (const [, rows] of [...buckets].sort(([a], [b]) => b - a)) {
-    order.set(rows, next);
-    next += rows.length;
-  }
-  return order;
-}
-
-/** Returns the largest count among the rows of the band that starts at `order[i]`. Shorter rows are padded to it. */
-function bandTerms(counts: Uint32Array, order: Uint32Array, i: number, lanes: number): number {
-  let most = 0;
-  for (let j = i; j < i + lanes && j < order.length; j++) most = Math.max(most, counts[order[j] as number] as number);
-  return most;
-}
-
-/** Returns the length in 32-bit words of a matrix's row program. */
-function programLength({ products, units }: TermCounts, order: Uint32Array, lanes: number): number {
-  let words = 0;
-  for (let i = 0; i < order.length; i += lanes) {
-    words += bandWords(lanes, bandTerms(products, order, i, lanes), bandTerms(units, order, i, lanes));
-  }
-  return words;
+    else shapes.set(shape, [row]);
+  });
+  return shapes;
 }
 
 /** Returns the length in 32-bit words of a band of rows with the given numbers of terms per row. */
@@ -315,16 +302,19 @@ class CoefficientCells {
   /**
    * Known values, keyed by their lowest 30 bits. A value whose key is taken by a different value is not deduplicated.
    */
-  readonly #known = new Map<number, { readonly words: Uint32Array; readonly index: number }>();
+  readonly #known = new Map<number, { readonly words: Int32Array; readonly index: number }>();
+  readonly #onNew: ((cell: number, value: Int32Array) => void) | undefined;
   count = 1;
 
-  constructor() {
+  /** `onNew` receives the words of each value that gets a cell. */
+  constructor(onNew?: (cell: number, value: Int32Array) => void) {
+    this.#onNew = onNew;
     for (const [value, index] of [
       [0n, ZERO],
       [1n, ONE],
       [Fr.modulus - 1n, MINUS_ONE],
     ] as const) {
-      const words = toWords(coefficientToStored(value));
+      const words = Int32Array.from(toWords(coefficientToStored(value)));
       this.#known.set((words[0] as number) & 0x3fff_ffff, { words, index });
     }
   }
@@ -333,18 +323,23 @@ class CoefficientCells {
    * Returns the cell index of the coefficient whose eight words start at `entries[at]`. For the coefficients 0, 1 and
    * -1, returns ZERO, ONE and MINUS_ONE respectively.
    */
-  indexOf(entries: Uint32Array, at: number): number {
+  indexOf(entries: Int32Array, at: number): number {
     const key = (entries[at] as number) & 0x3fff_ffff;
     const known = this.#known.get(key);
     if (known !== undefined) {
+      const { words, index } = known;
       let equal = 0;
-      while (equal < 8 && known.words[equal] === entries[at + equal]) equal++;
-      if (equal === 8) return known.index;
-    } else if (this.#known.size < DISTINCT_MAX) {
-      this.#known.set(key, { words: entries.slice(at, at + 8), index: this.count });
+      while (equal < 8 && words[equal] === entries[at + equal]) equal++;
+      if (equal === 8) return index;
     }
+    return this.#add(key, entries.subarray(at, at + 8));
+  }
+
+  #add(key: number, value: Int32Array): number {
     const index = this.count;
     this.count += 1;
+    if (!this.#known.has(key) && this.#known.size < DISTINCT_MAX) this.#known.set(key, { words: value.slice(), index });
+    this.#onNew?.(index, value);
     return index;
   }
 }

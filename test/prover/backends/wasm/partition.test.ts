@@ -126,6 +126,15 @@ describe('partitionMsms', () => {
     );
   });
 
+  it('partitionMsms divides a large share into the nearest number of parts with 10 million additions', () => {
+    const none = { points: 0, blockPoints: 1, cumulative: [0] };
+    const partCounts = [14e6, 16e6, 41e6].map((cost) => {
+      const h = { points: 2 ** 20, blockPoints: 2 ** 20, cumulative: [0, cost] };
+      return allParts({ a: none, b2: none, c: none, h }, [0]).length;
+    });
+    assert.deepEqual(partCounts, [1, 2, 4]);
+  });
+
   it('two threads begin with H only if the quotient is finished, and then need not split it', () => {
     const circuit = circuitOf({ a: WIRES / 2, c: WIRES / 2, h: WIRES });
     const namesOf = (initialCosts: number[]) => partsOf(circuit, WITNESSES.dense, initialCosts).map(({ name }) => name);

@@ -257,6 +257,13 @@ describe('computeHScalars', () => {
     }
   });
 
+  it('computeHScalars is correct for rows of 2^15 units beside rows with one product', () => {
+    const terms: Coefficient[] = [0, 1, 2, 3].map((row) => [1, row, 0, 1n]);
+    for (const row of [0, 1]) terms.push([0, row, 1, 5n]);
+    for (let i = 0; i < 2 ** 16; i++) terms.push([0, 2 + (i % 2), i % 3, 1n]);
+    check({ domainSize: 4, coefficients: section(terms), witness: randomWitness(3) });
+  });
+
   it('computeHScalars is correct for extreme witness values and coefficients', () => {
     const domainSize = 64;
     for (const value of [R - 1n, (R - 1n) / 2n, (1n << 253n) - 1n]) {
@@ -303,5 +310,19 @@ describe('computeHScalars', () => {
         isCodedError('zkey_invalid'),
       );
     }
+  });
+
+  it('QuotientBuilder accepts a stored coefficient below r, and names the entry of any other', () => {
+    const [kernels] = modules as [Kernels];
+    const build = (stored: bigint) => () => {
+      const coefficients = section([
+        [0, 0, 0, 1n],
+        [1, 0, 0, 1n],
+      ]);
+      writeInteger(viewOf(coefficients), coefficients.length - 32, stored);
+      return new QuotientBuilder(kernels, { domainSize: 4, wires: 3 }, coefficientEntries(coefficients));
+    };
+    assert.doesNotThrow(build(R - 1n));
+    for (const stored of [R, 2n ** 255n]) assert.throws(build(stored), /not below r.* in entry 1/);
   });
 });
