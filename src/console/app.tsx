@@ -77,7 +77,9 @@ export function App() {
           </span>
         </p>
       </header>
-      <HealthBanner health={health} />
+      <ErrorBoundary>
+        <HealthBanner health={health} />
+      </ErrorBoundary>
       <main ref={main} tabIndex={-1} className="content">
         <ErrorBoundary key={path}>
           <Switch>
