@@ -48,11 +48,16 @@ export class Rollouts {
   async refresh(): Promise<void> {
     if (this.#isRefreshing) return;
     const { store, catalog, logger } = this.#options;
+    const logRetry = (err: unknown): void =>
+      logger.debug({ err }, 'could not read the circuit versions to preload; will retry');
     this.#isRefreshing = true;
     try {
       const rollouts: Rollout[] = [];
-      for (const request of await store.preloadRequests())
-        rollouts.push({ circuit: await catalog.require(request.digest), ...request });
+      for (const request of await store.preloadRequests()) {
+        // One unreadable version must not hold back the others.
+        const circuit = await catalog.require(request.digest).catch(logRetry);
+        if (circuit) rollouts.push({ circuit, ...request });
+      }
       this.#rollouts = rollouts;
       this.#byVersion = new Map();
       for (const rollout of rollouts) {
@@ -60,7 +65,7 @@ export class Rollouts {
           this.#byVersion.set(digest, [...(this.#byVersion.get(digest) ?? []), rollout]);
       }
     } catch (error) {
-      logger.debug({ err: error }, 'could not read the circuit versions to preload; will retry');
+      logRetry(error);
     }
     this.#isRefreshing = false;
   }

@@ -13,7 +13,7 @@ import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 const [OLD, NEW, OTHER] = ['01', '02', '03'].map((byte) => byte.repeat(32)) as [string, string, string];
 const NO_RESULTS = { results: [] };
 
-async function setUp({ owner = 'alice' as string | null, isDedicated = false } = {}) {
+async function setUp({ owner = 'alice' as string | null, isDedicated = false, unreadable = [] as string[] } = {}) {
   const replica = { state: createState() };
   const [closed, paused] = [new Set<string>(), new Set<string>()];
   const streams = { isOpen: (id: string) => !closed.has(id) };
@@ -32,8 +32,13 @@ async function setUp({ owner = 'alice' as string | null, isDedicated = false } =
   const circuit = { circuitId: 'c', manifest: PRODUCT_MANIFEST, cost: estimateCost(PRODUCT_MANIFEST) };
   const rollouts = new Rollouts({
     replica,
-    store: { preloadRequests: async () => [{ ...request }] },
-    catalog: { require: async (digest) => ({ ...circuit, ...(owner && { owner }), digest, isSuspended: false }) },
+    store: { preloadRequests: async () => [...unreadable, NEW].map((digest) => ({ ...request, digest })) },
+    catalog: {
+      async require(digest) {
+        if (unreadable.includes(digest)) throw new Error('unreadable');
+        return { ...circuit, ...(owner && { owner }), digest, isSuspended: false };
+      },
+    },
     fleet,
     streams,
     isPaused,
@@ -76,6 +81,12 @@ test("only a worker that holds the circuit and may receive its owner's tasks lea
       asked,
     );
   }
+});
+
+test('a version that cannot be read does not hold back the rollouts of others', async () => {
+  const { add, rollouts } = await setUp({ unreadable: [OTHER] });
+  const digests = rollouts.versionsFor(add('w')).map(({ digest }) => digest);
+  assert.deepEqual(digests, [NEW]);
 });
 
 test('a worker is pending until it has loaded the version or has no room for it, also after a failure', async () => {
