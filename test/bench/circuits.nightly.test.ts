@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { pathsIn } from '../../bench/circuits/files.ts';
-import { deriveFiles } from '../../bench/circuits/fixtures.ts';
+import { copyInput, deriveFiles } from '../../bench/circuits/fixtures.ts';
 import { measureCircuit } from '../../bench/circuits/measure.ts';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import type { Report } from '../../bench/index.ts';
@@ -154,7 +154,8 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     const samples = await measureFake({ measures: 'first,task', kernel: 'int2,auto', runs: '2', threads: '1' });
     assert.deepEqual(
       samples.map(({ name }) => /\((.*)\)/.exec(name)?.[1]),
-      ['int2', 'int2', 'auto', 'auto', 'int2', 'fma2', 'int2', 'fma2'],
+      // The warm processes reverse their order in the second round.
+      ['int2', 'int2', 'auto', 'auto', 'int2', 'fma2', 'fma2', 'int2'],
     );
   });
 
@@ -183,7 +184,7 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     });
   });
 
-  it('deriveFiles says what is wrong with a circuit input, without quoting the input', async () => {
+  it('copyInput and deriveFiles say what is wrong with a circuit input, without quoting it', async () => {
     const input = join(directory, 'invalid.json');
     for (const [content, code, problem] of [
       ['{"a": "private value"}', 'invalid_input', /\ba\b.* integer/],
@@ -191,7 +192,7 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
       ['private value', 'usage', /--input must be a file with a JSON object/],
     ] as const) {
       writeFileSync(input, content);
-      const derived = deriveFiles({ ...paths, input }, { signal, onStage: () => {} });
+      const derived = copyInput(input, input).then(() => deriveFiles({ ...paths, input }, { signal, onStage() {} }));
       await assert.rejects(derived, { code, message: problem });
       await assert.rejects(derived, { message: /^(?!.*private value)/s });
     }
