@@ -41,10 +41,11 @@ interface EntryColumns extends Pick<AuditEntry, 'id' | 'actor' | 'action' | 'tar
 const AUDIENCE = sql`zkraft_audit_audience(audit.actor, audit.action, audit.target)`;
 const ATTEMPT = sql`coalesce(audit.detail ->> 'outcome_of', audit.detail ->> 'registration_id')`;
 
-/** Finds all audiences, with one step through the index for each. */
-const ALL_AUDIENCES = sql`
+/** Finds all audiences, with one step through the index for each. Skips the owners if `action` cannot concern one. */
+const allAudiences = (action: Sql): Sql => sql`
   SELECT ''::text UNION ALL
-  SELECT (SELECT ${AUDIENCE} FROM audit WHERE ${AUDIENCE} > audience ORDER BY 1 LIMIT 1) FROM audiences WHERE audience IS NOT NULL`;
+  SELECT (SELECT ${AUDIENCE} FROM audit WHERE ${AUDIENCE} > audience ORDER BY 1 LIMIT 1) FROM audiences
+  WHERE audience IS NOT NULL AND (${action}::text IS NULL OR zkraft_audit_audience('owner', ${action}, 'owner/circuit') <> '')`;
 
 /** Whether a stream's rows only give the outcomes of other rows. A registration's cancellation is also an action. */
 const HAS_ONLY_OUTCOMES = sql`(action LIKE '%.outcome' OR action IN ('circuit.add', 'circuit.set_key', 'circuit.reject'))`;
@@ -66,7 +67,7 @@ function selectEntries(reader: string | undefined, filter: AuditFilter): Sql<Ent
     ORDER BY at DESC, id DESC`;
   return sql<EntryColumns>`
     WITH RECURSIVE audiences (audience) AS (
-      ${reader === undefined ? ALL_AUDIENCES : sql`SELECT ''::text UNION SELECT ${reader}`}
+      ${reader === undefined ? allAudiences(action) : sql`SELECT ''::text UNION SELECT ${reader}`}
     ), streams (audience, action) AS (
       SELECT audience, ''::text FROM audiences UNION ALL
       SELECT audience, (SELECT action FROM audit WHERE ${AUDIENCE} = audience AND action > streams.action ORDER BY 1 LIMIT 1)
