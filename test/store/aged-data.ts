@@ -35,19 +35,22 @@ const timeOf = (n: string, count: number, period: string): string =>
 
 /**
  * Runs of 100 tasks alternate between single tasks and one batch. `first` is the first task of a submission. A quarter
- * of the tasks have metadata. Each owner also uses 100 circuits of its own.
+ * of the tasks have metadata. Each owner also uses 100 circuits of its own. As in a real network, no two circuits have
+ * the same digest.
  */
 function tasks(seeds: Seeds, from: number, count: number, period: string, status: string): string {
-  const common = `owner, ${hash('first')}, circuit_id, '\\x${seeds.circuitDigest}'::bytea, 5, ${uuid('-first')}::text, at`;
+  const common = `owner, ${hash('first')}, circuit_id, circuit_digest, 5, ${uuid('-first')}::text, at`;
   const columns = 'owner, content_hash, circuit_id, circuit_digest, priority, request_id, created_at';
   return `
 CREATE TEMP TABLE plan AS
 SELECT *, ${ownerOf('first', 'n / 200 % 2 = 0')} AS owner, ${timeOf(`first - ${from}`, count, period)} AS at, ${status} AS status,
-  CASE WHEN n / 400 % 5 > 0 OR ${from} > 0 THEN '${seeds.circuitId}' ELSE 'c' || (first + n / 2000) % 100 END AS circuit_id,
+  CASE WHEN n / 400 % 5 > 0 OR ${from} > 0 THEN '${seeds.circuitId}' ELSE 'c' || own END AS circuit_id,
+  CASE WHEN n / 400 % 5 > 0 OR ${from} > 0 THEN '\\x${seeds.circuitDigest}' ELSE ${hash(`'manifest' || 3 * own`)} END AS circuit_digest,
   CASE WHEN is_item THEN ${uuid(`'batch' || first`)} END AS batch_id, ${uuid('n')} AS id,
   CASE WHEN n / 400 % 4 = 0 THEN jsonb_build_object('env', 'production', 'order', first::text) END AS metadata
 FROM (SELECT n, n / 100 % 2 = 1 AS is_item, n - n / 100 % 2 * (n % 100) AS first
-      FROM generate_series(${from}, ${from + count - 1}) AS n) AS numbered;
+      FROM generate_series(${from}, ${from + count - 1}) AS n) AS numbered,
+  LATERAL (SELECT (first + n / 2000) % 100 AS own) AS circuit;
 INSERT INTO batches (id, ${columns}, size, completed, failed, cancelled, ended_at)
 SELECT batch_id, ${common}, 100, 100 * (status = 'completed')::int, 100 * (status = 'failed')::int,
   100 * (status = 'cancelled')::int, CASE WHEN status <> 'pending' THEN at END FROM plan WHERE is_item AND n = first;
