@@ -77,9 +77,7 @@ export function App() {
           </span>
         </p>
       </header>
-      <ErrorBoundary>
-        <HealthBanner health={health} />
-      </ErrorBoundary>
+      <HealthBanner health={health} />
       <main ref={main} tabIndex={-1} className="content">
         <ErrorBoundary key={path}>
           <Switch>

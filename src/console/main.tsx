@@ -3,6 +3,7 @@ import { createRoot } from 'react-dom/client';
 import { isLoopback } from '../common/core/index.ts';
 import { AccessProvider } from './access.tsx';
 import { App } from './app.tsx';
+import { ErrorBoundary } from './components.tsx';
 import { store } from './storage.ts';
 
 /** Takes the key from the URL that a local network prints. Elsewhere, such a link could sign a user in as someone else. */
@@ -19,6 +20,8 @@ addEventListener('hashchange', () => takeKeyFromUrl() && location.reload());
 
 createRoot(document.getElementById('root') as HTMLElement).render(
   <AccessProvider needsKey={document.body.dataset.needsKey === 'true'}>
-    <App />
+    <ErrorBoundary>
+      <App />
+    </ErrorBoundary>
   </AccessProvider>,
 );
