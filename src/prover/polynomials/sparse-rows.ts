@@ -162,15 +162,15 @@ export class SparseRowsBuilder {
   }
 
   /**
-   * Validates the entries, and calls `visit` for each nonzero term. `slot` is twice the term's row, counted over both
-   * matrices, plus 1 if the term is a unit.
+   * Validates the entries, and calls `visit` for each nonzero term. `slot` is 2 * (matrix * size + row), plus 1 if
+   * the term is a unit.
    */
   #forEachTerm(cells: CoefficientCells, visit: (slot: number, wire: number, cell: number) => void): void {
     const domainSize = this.#domain.size;
     const wires = this.#wires;
     const topLimit = R_WORDS[7] as number;
     let first = 0;
-    // Signed words are small integers to V8, which are much faster in code that it has not optimized yet.
+    // Until V8 has optimized this code, it would allocate a number for each unsigned word of 2^31 or more.
     let entries: Int32Array = new Int32Array();
     const visitEntry = (_: number, i: number): void => {
       const at = i * ENTRY_WORDS;
@@ -209,7 +209,7 @@ export class SparseRowsBuilder {
     const firstUnit = length - lanes * units;
     const end = start + Math.ceil(rows.length / lanes) * length;
     // Write one empty band, and copy it. A lane without a row writes its sum to the spare pack after the array, and a
-    // product of zeros has the coefficient 0.
+    // product term whose words are zero has the coefficient 0.
     const spare = domain.rows * domain.rowPacks * domain.packBytes;
     const band = words.subarray(start, start + length).fill(0);
     band.set([products, units]);
@@ -252,30 +252,31 @@ export class SparseRowsBuilder {
 }
 
 /**
- * Calls `visit` with each index below `count`. V8 optimizes a running loop twice, in place and for the next call, which
- * takes longer than the whole pass over a small key. It optimizes a callback only once.
+ * Calls `visit` with each index below `count` as its second argument. V8 optimizes a running loop twice, in place and for
+ * the next call, which takes longer than the whole pass over a small key. It optimizes a callback only once.
  */
 const repeat = (count: number, visit: (_: number, i: number) => void): void => new Uint8Array(count).forEach(visit);
 
 /** Groups the non-empty rows of a matrix by their numbers of terms. `terms` has the two numbers of each row. */
 function groupRows(terms: Uint32Array, lanes: number): RowGroup[] {
+  const countOf = (row: number, kind: number): number => terms[2 * row + kind] as number;
   const groupOf = (rows: readonly number[]): RowGroup => {
-    const most = (kind: number): number =>
-      Math.max(...rows.slice(0, lanes).map((row) => terms[2 * row + kind] as number));
+    const most = (kind: number): number => Math.max(...rows.slice(0, lanes).map((row) => countOf(row, kind)));
     return { products: most(0), units: most(1), rows: Uint32Array.from(rows) };
   };
   const groups: RowGroup[] = [];
   const rest: number[] = [];
-  for (const [, rows] of [...rowsByShape(terms)].sort(([a], [b]) => b - a)) {
+  for (const rows of rowsByShape(terms).values()) {
     rest.push(...rows.splice(0, rows.length % lanes));
     if (rows.length > 0) groups.push(groupOf(rows));
   }
   // The rows that fill no band of their own share one with rows of a similar shape.
+  rest.sort((a, b) => countOf(b, 0) - countOf(a, 0) || countOf(b, 1) - countOf(a, 1));
   for (let i = 0; i < rest.length; i += lanes) groups.push(groupOf(rest.slice(i, i + lanes).sort((a, b) => a - b)));
   return groups;
 }
 
-/** Returns the non-empty rows in ascending order, by a number that stands for their products and then their units. */
+/** Groups the non-empty rows under a number that stands for their shape. Each list is in ascending order. */
 function rowsByShape(terms: Uint32Array): Map<number, number[]> {
   const shapes = new Map<number, number[]>();
   repeat(terms.length / 2, (_, row) => {

@@ -298,6 +298,18 @@ describe('computeHScalars', () => {
     assert.ok(plans[0]?.equals(plans[1] as Buffer));
   });
 
+  it('QuotientBuilder needs the same memory however long rows of products and of units are ordered', () => {
+    const [kernels] = modules as [Kernels];
+    const [grouped, alternating] = [
+      [5n, 5n, 1n, 1n],
+      [5n, 1n, 5n, 1n],
+    ].map((values) => {
+      const terms = values.flatMap((value, row) => new Array<Coefficient>(2 ** 15).fill([0, row, 0, value]));
+      return new QuotientBuilder(kernels, { domainSize: 4, wires: 1 }, coefficientEntries(section(terms))).planBytes;
+    });
+    assert.equal(alternating, grouped);
+  });
+
   it('QuotientBuilder rejects a coefficient whose matrix, row or wire index is out of range', () => {
     const [kernels] = modules as [Kernels];
     for (const wrong of [
