@@ -48,14 +48,14 @@ export class Rollouts {
   async refresh(): Promise<void> {
     if (this.#isRefreshing) return;
     const { store, catalog, logger } = this.#options;
-    const logRetry = (err: unknown): void =>
-      logger.debug({ err }, 'could not read the circuit versions to preload; will retry');
+    const logRetry = (err: unknown, version?: string): void =>
+      logger.debug({ err, version }, 'could not read the circuit versions to preload; will retry');
     this.#isRefreshing = true;
     try {
       const rollouts: Rollout[] = [];
       for (const request of await store.preloadRequests()) {
         // One unreadable version must not hold back the others.
-        const circuit = await catalog.require(request.digest).catch(logRetry);
+        const circuit = await catalog.require(request.digest).catch((error) => logRetry(error, request.digest));
         if (circuit) rollouts.push({ circuit, ...request });
       }
       this.#rollouts = rollouts;
