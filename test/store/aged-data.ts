@@ -35,8 +35,8 @@ const timeOf = (n: string, count: number, period: string): string =>
 
 /**
  * Runs of 100 tasks alternate between single tasks and one batch. `first` is the first task of a submission. A quarter
- * of the tasks have metadata. Each owner also uses 100 circuits of its own. As in a real network, no two circuits have
- * the same digest.
+ * of the tasks have metadata. Each owner also uses 100 circuits of its own. As in a real network, no two circuits of
+ * an owner have the same digest.
  */
 function tasks(seeds: Seeds, from: number, count: number, period: string, status: string): string {
   const common = `owner, ${hash('first')}, circuit_id, circuit_digest, 5, ${uuid('-first')}::text, at`;
