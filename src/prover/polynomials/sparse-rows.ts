@@ -170,7 +170,7 @@ export class SparseRowsBuilder {
     const wires = this.#wires;
     const topLimit = R_WORDS[7] as number;
     let first = 0;
-    // Until V8 has optimized this code, it would allocate a number for each unsigned word of 2^31 or more.
+    // The words are read as signed integers, because unoptimized code allocates a heap object for each value above 2^31 - 1.
     let entries: Int32Array = new Int32Array();
     const visitEntry = (_: number, i: number): void => {
       const at = i * ENTRY_WORDS;
@@ -276,7 +276,7 @@ function groupRows(terms: Uint32Array, lanes: number): RowGroup[] {
   return groups;
 }
 
-/** Groups the non-empty rows under a number that stands for their shape. Each list is in ascending order. */
+/** Groups the non-empty rows by their shape: their numbers of products and of units. Each list is in ascending order. */
 function rowsByShape(terms: Uint32Array): Map<number, number[]> {
   const shapes = new Map<number, number[]>();
   repeat(terms.length / 2, (_, row) => {
