@@ -3,30 +3,35 @@
  *
  * The input is a list of point references, sorted by bucket. Bucket sizes are skewed, because many witness values are
  * 1. To balance the load, each thread takes an equal slice of the list. A slice's first bucket may have started in an
- * earlier slice, so the thread stores its sum for that bucket separately. Later rounds add these partial sums to their
- * buckets. The `points` buffer holds the buckets, followed by the partial sums.
+ * earlier slice, so the thread stores its sum for that bucket separately, as a *part*.
+ *
+ * In the `points` buffer, each proof has `region` points, which begin with its buckets. The parts follow from `parts` on.
  */
-import { accumulatingSource, combiningSource, type GroupName, partsOf } from './curve.ts';
-import { ENTRY_PARAMETERS, threadOf } from './digits.ts';
-import type { LimbBits } from './limbs.ts';
-import { type Shader, shader } from './shader.ts';
+import { ADDITION, coordinateSource, type GroupName, MIXED_ADDITION } from './curve.ts';
+import { CHAINS, predecessorsOf } from './digits.ts';
+import type { Form } from './forms.ts';
+import { machineSource } from './machine.ts';
+import { forEachThread, type Shader, shader } from './shader.ts';
 
-const NO_BUCKET = '0xffffffffu';
+const COORDINATES = ['x', 'y', 'zz', 'zzz'];
+/** Returns the WGSL that loads the registers of the point `a` or `b` from the XYZZ point `index` of a buffer. */
+export const loadPoint = (point: 'a' | 'b', buffer: string, index: string): string =>
+  COORDINATES.map((name, k) => `r.${point}${name} = loaded(${buffer}[4u * ${index} + ${k}u]);`).join(' ');
+/** Returns the WGSL that stores the accumulator as the XYZZ point `index` of a buffer. */
+export const storePoint = (buffer: string, index: string): string =>
+  COORDINATES.map((name, k) => `${buffer}[4u * ${index} + ${k}u] = stored(r.a${name});`).join(' ');
 
 /**
- * Builds the shader that adds points to their buckets. Each proof and MSM pass has its own set of buckets.
+ * Builds the shader that adds points to their buckets.
  * - `multiples`: the table of precomputed points.
- * - `entries`: references to the points to add, sorted by bucket.
- * - `points`: the output, which consists of the buckets followed by one partial sum per thread.
- * - `slices`: the number of threads per set of buckets.
- * - `length`: the maximum number of entries per thread.
- * - `parts`: the index of the first partial sum in `points`, counted in points.
+ * - `entries`: references to the points to add, sorted by bucket, and `ends`: the end of each bucket among them.
+ * - `part_buckets`: receives the index in `points` of each part's bucket, plus 1. It stays 0 for an empty slice.
+ * - `slices`, `length`: the number of threads per proof, and the number of entries per thread.
  */
-export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =>
+export const accumulateShader = (group: GroupName, { limbs, isInterpreted }: Form): Shader =>
   shader({
     name: `msm-accumulate-${group}`,
-    limbBits,
-    fields: ['fq'],
+    field: ['fq', limbs],
     buffers: [
       { name: 'multiples', type: 'array<Coordinate>' },
       { name: 'entries', type: 'array<u32>' },
@@ -34,175 +39,118 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
       { name: 'points', type: 'array<Coordinate>', writable: true },
       { name: 'part_buckets', type: 'array<u32>', writable: true },
     ],
-    numbers: ['first', 'end', 'buckets', 'entries_per_set', 'slices', 'length', 'parts'],
-    body: `${accumulatingSource(group, limbBits, {
-      load: 'multiples[2u * at.x + slot]',
-      store: 'points[4u * at.y + slot] = value;',
-    })}
-@compute @workgroup_size(64) fn main(${ENTRY_PARAMETERS}) {
-  let i = ${threadOf(64)};
-  if (i >= numbers.end) { return; }
-  let bucket_set = i / numbers.slices;
-  let begin = bucket_set * numbers.buckets;
-  let start = (i % numbers.slices) * numbers.length;
-  let stop = min(start + numbers.length, ends[begin + numbers.buckets - 1u]);
-  if (start >= stop) { part_buckets[i] = ${NO_BUCKET}; return; }
-  // Binary search for the bucket that contains the slice's first entry.
-  var bucket = begin;
-  var above = begin + numbers.buckets - 1u;
-  while (bucket < above) {
-    let middle = (bucket + above) / 2u;
-    if (ends[middle] > start) { above = middle; } else { bucket = middle + 1u; }
+    numbers: ['buckets', 'entries_per_proof', 'region', 'parts', 'slices', 'length'],
+    body: `${coordinateSource(group, limbs)}
+${machineSource(MIXED_ADDITION, isInterpreted)}
+// Returns the bucket of a proof's entry. It is usually the lowest candidate, and is otherwise found by binary search.
+fn bucket_of(proof: u32, entry: u32, lowest: u32) -> u32 {
+  var low = lowest;
+  var high = numbers.buckets - 1u;
+  for (var middle = low; low < high; middle = (low + high) / 2u) {
+    if (ends[proof * numbers.buckets + middle] > entry) { high = middle; } else { low = middle + 1u; }
   }
-  part_buckets[i] = bucket;
+  return low;
+}
+${forEachThread(`  let proof = i / numbers.slices;
+  var at = (i % numbers.slices) * numbers.length;
+  let stop = min(at + numbers.length, ends[(proof + 1u) * numbers.buckets - 1u]);
+  if (at >= stop) { return; }
+  var bucket = bucket_of(proof, at, 0u);
+  part_buckets[i] = proof * numbers.region + bucket + 1u;
   var position = numbers.parts + i;
-  var end = ends[bucket];
-  var sum = Registers();
-  for (var at = start; at < stop; at++) {
-    let entry = entries[bucket_set * numbers.entries_per_set + at];
-    let isLast = at + 1u == min(end, stop);
-    sum = run(select(ADDITION, SUBTRACTION, (entry & 1u) == 1u), sum, vec4u(entry >> 1u, position, 0u, u32(isLast)));
-    if (!isLast) { continue; }
-    if (at + 1u == stop) { break; }
-    while (ends[bucket] <= at + 1u) { bucket++; }
-    position = bucket;
-    end = ends[bucket];
-    sum = Registers();
-  }
-}`,
+  var r = Registers();
+  while (at < stop) {
+    let entry = entries[proof * numbers.entries_per_proof + at];
+    r.bx = loaded(multiples[entry & ~1u]);
+    r.by = loaded(multiples[entry | 1u]);
+    r = run(select(ADD, SUBTRACT, (entry & 1u) == 1u), r);
+    at++;
+    if (at == min(stop, ends[proof * numbers.buckets + bucket])) {
+      ${storePoint('points', 'position')}
+      r.azz = loaded(Coordinate());
+      if (at < stop) { bucket = bucket_of(proof, at, bucket + 1u); }
+      position = proof * numbers.region + bucket;
+    }
+  }`)}`,
   });
 
 /** Values of the `operation` uniform of `combineShader`. */
-export const COMBINE = { gather: 0, reduce: 1, multiply: 2 } as const;
+export const COMBINE = { merge: 0, gather: 1, reduce: 2, finish: 3 } as const;
+/** Number of parts, or of blocks of parts, that form a block. */
+export const MERGE_FAN_IN = 4;
 
 /**
- * Builds a shader that combines the points of the `points` buffer in place. A thread processes `length` elements that
- * are `distance` apart. Each proof and MSM pass has its own array of buckets. A uniform selects the operation.
- *
- * `gather` merges the `count` partial sums that `accumulateShader` wrote for each bucket array. A partial sum in the
- * same bucket as the thread's first element is added to that element. Any other partial sum is added to its bucket. In
- * the last round (`slices` = 1), all partial sums are added to their buckets.
- *
- * `reduce` computes the sum of (k + 1) * bucket[k] over each bucket array. An element summarizes a range of buckets by
- * their plain sum X and their weighted sum W, in which each bucket is multiplied by its index within the range. W is
- * stored `weights` positions after X. A thread merges its elements (X_j, W_j) into
- *
- *   X = sum of X_j      W = sum of W_j + distance * (sum of j * X_j)
- *
- * and the last round (`is_last`) adds X to W.
- *
- * `multiply` sets each of `length` consecutive points, except the first, to 2^doublings times its predecessor.
+ * Builds the shader in which each thread sums a list of points in its registers, and stores only the result. A uniform
+ * selects the lists:
+ * - `merge`: if an aligned block of parts, which are `count` apart, belongs to one bucket, sums it into its first part.
+ * - `gather`: adds each bucket's parts to it, taking the largest merged blocks.
+ * - `reduce`: runs the `count` tasks (../msm/reduction.ts) from `start` on, for each proof.
+ * - `finish`: adds the points `start` of a proof's region and of its predecessors' to its sum, the point `count` among its
+ *   `sums_per_proof` in `sums`.
  */
-export const combineShader = (group: GroupName, limbBits: LimbBits): Shader =>
+export const combineShader = (group: GroupName, { limbs, isInterpreted }: Form): Shader =>
   shader({
     name: `msm-combine-${group}`,
-    limbBits,
-    fields: ['fq'],
+    field: ['fq', limbs],
     buffers: [
       { name: 'points', type: 'array<Coordinate>', writable: true },
       { name: 'part_buckets', type: 'array<u32>' },
+      { name: 'tasks', type: 'array<vec4u>' },
+      CHAINS,
+      { name: 'sums', type: 'array<Coordinate>', writable: true },
     ],
-    numbers: [
-      'first',
-      'end',
-      'operation',
-      'distance',
-      'length',
-      'doublings',
-      'weights',
-      'is_last',
-      'parts',
-      'count',
-      'slices',
-    ],
-    body: `${combiningSource(group, limbBits, {
-      load: 'points[4u * select(at.x, at.y, slot > 3u) + (slot & 3u)]',
-      store: 'points[4u * at.z + slot] = value;',
-    })}
-struct Sum { into: u32, left: u32, right: u32, program: u32 }
-const DONE = Sum(0u, 0u, 0u, END);
-const NOTHING = Sum(0u, 0u, 0u, END + 1u);
-
-fn gathered(i: u32, step: u32) -> Sum {
-  let begin = (i / numbers.slices) * numbers.count;
-  let start = (i % numbers.slices) * numbers.length * numbers.distance;
-  let position = start + step * numbers.distance;
-  if (step == numbers.length || position >= numbers.count) { return DONE; }
-  let bucket = part_buckets[begin + position];
-  if (bucket == ${NO_BUCKET}) { return DONE; }
-  let part = numbers.parts + begin + position;
-  if (numbers.slices == 1u || bucket != part_buckets[begin + start]) { return Sum(bucket, bucket, part, ADDITION); }
-  if (step == 0u) { return NOTHING; }
-  return Sum(numbers.parts + begin + start, numbers.parts + begin + start, part, ADDITION);
-}
-
-fn reduced(i: u32, step: u32) -> Sum {
-  let distance = numbers.distance;
-  let begin = i * numbers.length * distance;
-  let last = begin + (numbers.length - 1u) * distance;
-  let weight = begin + numbers.weights;
-  let suffixes = 2u * numbers.length - 3u;
-  if (step < suffixes) {
-    // Alternate between extending the suffix sum and adding it to the weighted total.
-    let position = last - (step / 2u + 1u) * distance;
-    if (step % 2u == 0u) { return Sum(position, position, position + distance, ADDITION); }
-    return Sum(last, last, position, ADDITION);
-  }
-  var left = step - suffixes;
-  if (distance > 1u) {
-    if (left < numbers.length - 1u) { return Sum(weight, weight, weight + (left + 1u) * distance, ADDITION); }
-    left -= numbers.length - 1u;
-    if (left < numbers.doublings) { return Sum(last, last, last, DOUBLE); }
-    left -= numbers.doublings;
-    if (left == 0u) { return Sum(weight, weight, last, ADDITION); }
-    left--;
-  }
-  if (left < numbers.is_last) { return Sum(weight, weight, begin, ADDITION); }
-  return DONE;
-}
-
-fn multiplied(i: u32, step: u32) -> Sum {
-  if (step == (numbers.length - 1u) * numbers.doublings) { return DONE; }
-  let into = i * numbers.length + step / numbers.doublings + 1u;
-  let doubled = into - u32(step % numbers.doublings == 0u);
-  return Sum(into, doubled, doubled, DOUBLE);
-}
-
-@compute @workgroup_size(64) fn main(${ENTRY_PARAMETERS}) {
-  let i = ${threadOf(64)};
-  if (i >= numbers.end) { return; }
-  for (var step = 0u; ; step++) {
-    var sum = DONE;
-    switch (numbers.operation) {
-      case ${COMBINE.gather}u: { sum = gathered(i, step); }
-      case ${COMBINE.reduce}u: { sum = reduced(i, step); }
-      default: { sum = multiplied(i, step); }
+    numbers: ['round', 'region', 'parts', 'parts_count', 'sums_per_proof', 'operation', 'start', 'count'],
+    body: `${coordinateSource(group, limbs)}
+${machineSource(ADDITION, isInterpreted)}
+// The sum is doubled between its terms. The list of a bucket's parts has no stride, and finds its own end.
+struct List { into: u32, at: u32, end: u32, stride: u32, doublings: u32 }
+fn bucket_at(part: u32) -> u32 { return select(0u, part_buckets[part], part < numbers.parts_count); }
+fn list_of(i: u32) -> List {
+  let count = numbers.count;
+  switch (numbers.operation) {
+    case ${COMBINE.merge}u: {
+      let size = ${MERGE_FAN_IN}u * count;
+      if (bucket_at(i * size) == 0u || bucket_at(i * size) != bucket_at(i * size + size - 1u)) { return List(); }
+      let first = numbers.parts + i * size;
+      return List(first, first, first + size, count, 0u);
     }
-    if (sum.program == END) { break; }
-    if (sum.program > END) { continue; }
-    let r = run(sum.program, Registers(), vec4u(sum.left, sum.right, sum.into, 0u));
+    case ${COMBINE.gather}u: {
+      if (bucket_at(i) == 0u || bucket_at(i) == bucket_at(i - 1u)) { return List(); }
+      let bucket = bucket_at(i) - 1u;
+      return List(bucket, bucket, numbers.parts + numbers.parts_count, 0u, 0u);
+    }
+    case ${COMBINE.reduce}u: {
+      let task = tasks[numbers.start + i % count];
+      let begin = (i / count) * numbers.region;
+      return List(begin + task.x, begin + task.y, begin + task.y + task.z * (task.w & 0xffffu), task.z, task.w >> 16u);
+    }
+    default: {
+      let own = i * numbers.region + numbers.start;
+      let into = (numbers.round + i) * numbers.sums_per_proof + count;
+      return List(into, own - ${predecessorsOf('i')} * numbers.region, own + 1u, numbers.region, 0u);
+    }
   }
-}`,
-  });
-
-/**
- * Builds the shader that copies the result of each proof and MSM pass from `points` to `sums`, converting it to the
- * Montgomery form used in a zkey. Each thread handles one field element.
- */
-export const collectShader = (group: GroupName, bits: LimbBits): Shader =>
-  shader({
-    name: `msm-collect-${group}`,
-    limbBits: bits,
-    fields: ['fq'],
-    buffers: [
-      { name: 'points', type: 'array<Words>' },
-      { name: 'sums', type: 'array<Words>', writable: true },
-    ],
-    numbers: ['first', 'end', 'buckets', 'position'],
-    body: `@compute @workgroup_size(64) fn main(${ENTRY_PARAMETERS}) {
-  let i = ${threadOf(64)};
-  if (i >= numbers.end) { return; }
-  let point = (i / ${4 * partsOf(group)}u) * numbers.buckets + numbers.position;
-  sums[i] = fq_leave(unpack(points[point * ${4 * partsOf(group)}u + i % ${4 * partsOf(group)}u]));
-}`,
+}
+// Returns the position that follows a bucket, or a block of its parts, in the list of the thread.
+fn gathered_after(i: u32, position: u32) -> u32 {
+  if (position < numbers.parts) { return numbers.parts + i; }
+  let part = position - numbers.parts;
+  var size = 1u;
+  while (part % (${MERGE_FAN_IN}u * size) == 0u && bucket_at(part + ${MERGE_FAN_IN}u * size - 1u) == bucket_at(i)) { size *= ${MERGE_FAN_IN}u; }
+  return select(0xffffffffu, position + size, bucket_at(part + size) == bucket_at(i));
+}
+${forEachThread(`  var list = list_of(i);
+  if (list.end == 0u) { return; }
+  let isFinish = numbers.operation == ${COMBINE.finish}u;
+  var r = Registers();
+  if (isFinish) { ${loadPoint('a', 'sums', 'list.into')} }
+  var doublings = 0u;
+  while (list.at < list.end) {
+    ${loadPoint('b', 'points', 'list.at')}
+    r = run(select(ADD, DOUBLE, doublings > 0u), r);
+    if (doublings > 0u) { doublings--; continue; }
+    doublings = list.doublings;
+    if (list.stride == 0u) { list.at = gathered_after(i, list.at); } else { list.at += list.stride; }
+  }
+  if (isFinish) { ${storePoint('sums', 'list.into')} } else { ${storePoint('points', 'list.into')} }`)}`,
   });

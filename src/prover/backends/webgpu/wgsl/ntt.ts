@@ -11,8 +11,8 @@
  * coalesce memory access. The pass for the lowest bits serves both NTTs, and performs the pointwise multiplication in
  * the stages whose twiddle factors are all 1.
  */
-import type { LimbBits } from './limbs.ts';
-import { type Shader, shader } from './shader.ts';
+import { each, type Limbs, wordOf, wordsFrom } from './limbs.ts';
+import { forEachThread, type Shader, shader } from './shader.ts';
 
 const TILE_BITS = 8;
 const TILE = 2 ** TILE_BITS;
@@ -26,21 +26,20 @@ const THREADS = TILE / 2;
  *   in frequency, and the next `bits` steps are decimation in time.
  * - `columnBits`: the number of low bits of an index within a tile that select elements adjacent in memory.
  */
-export const transformShader = (limbBits: LimbBits): Shader =>
+export const transformShader = (limbs: Limbs): Shader =>
   shader({
     name: 'ntt',
-    limbBits,
-    fields: ['fr'],
+    field: ['fr', limbs],
     buffers: [
       { name: 'vectors', type: 'array<Words>', writable: true },
       // The powers w^j of the domain's root of unity w, for j below half the domain size.
       { name: 'twiddles', type: 'array<Words>' },
       { name: 'between', type: 'array<Words>' },
     ],
-    numbers: ['first', 'end', 'count', 'domainBits', 'low', 'bits', 'columnBits', 'firstStep', 'endStep'],
+    numbers: ['count', 'domainBits', 'low', 'bits', 'columnBits', 'firstStep', 'endStep'],
     body: `var<workgroup> tile: array<u32, ${8 * TILE}>;
-fn get_element(e: u32) -> Words { return Words(${eachWord((k) => `tile[e + ${TILE * k}u]`, ', ')}); }
-fn set_element(e: u32, w: Words) { ${eachWord((k) => `tile[e + ${TILE * k}u] = w[${k}];`, ' ')} }
+fn get_element(e: u32) -> Words { return ${wordsFrom((k) => `tile[e + ${TILE * k}u]`)}; }
+fn set_element(e: u32, w: Words) { ${each(8, (k) => `tile[e + ${TILE * k}u] = ${wordOf('w', k)};`, ' ')} }
 
 // Returns the index in the vectors buffer of element e of a workgroup's tile. The low bits of e select adjacent
 // elements, and the next bits of e become the index bits that this pass covers. The workgroup number and the remaining
@@ -106,9 +105,6 @@ fn position(group: u32, e: u32) -> u32 {
 }`,
   });
 
-const eachWord = (text: (word: number) => string, between: string): string =>
-  Array.from({ length: 8 }, (_, k) => text(k)).join(between);
-
 /** One dispatch, which covers the NTT stages for index bits [low, low + bits). */
 export interface TransformPass {
   readonly low: number;
@@ -142,7 +138,7 @@ export function transformPasses(domainBits: number): TransformPass[] {
 
 /**
  * Returns the uniform values, thread count and step count for a pass over `count` elements. The uniform values omit
- * `first` and `end`, which `runBounded` prepends.
+ * `first` and `end`, which `submitBounded` prepends.
  */
 export function passNumbers(
   { low, bits, phase }: TransformPass,
@@ -169,31 +165,26 @@ export function passNumbers(
  * If `linear` is 1, the entry is e * constants[0]. Otherwise it is constants[domainBits] * base^e, where the caller
  * supplies the base as constants[k] = base^(2^k) for each k below `domainBits`.
  */
-export const tableShader = (limbBits: LimbBits): Shader =>
+export const tableShader = (limbs: Limbs): Shader =>
   shader({
     name: 'ntt-tables',
-    limbBits,
-    fields: ['fr'],
+    field: ['fr', limbs],
     buffers: [
       { name: 'constants', type: 'array<Words>' },
       { name: 'elements', type: 'array<Words>', writable: true },
     ],
-    numbers: ['first', 'end', 'domainBits', 'reversed', 'linear'],
-    body: `@compute @workgroup_size(64) fn main(@builtin(global_invocation_id) id: vec3u, @builtin(num_workgroups) groups: vec3u) {
-  let i = numbers.first + id.x + id.y * groups.x * 64u;
-  if (i >= numbers.end) { return; }
-  var exponent = i;
+    numbers: ['domainBits', 'reversed', 'linear'],
+    body: forEachThread(`  var exponent = i;
   if (numbers.reversed != 0u) {
     exponent = (0u - (reverseBits(i) >> (32u - numbers.domainBits))) & ((1u << numbers.domainBits) - 1u);
   }
   var x = unpack(constants[numbers.domainBits]);
   if (numbers.linear != 0u) {
-    x = unpack(Words(exponent, 0u, 0u, 0u, 0u, 0u, 0u, 0u));
+    x = unpack(Words(vec4u(exponent, 0u, 0u, 0u), vec4u()));
     exponent = 1u;
   }
   for (var k = 0u; k < numbers.domainBits; k++) {
     if (((exponent >> k) & 1u) != 0u) { x = fr_mul(x, unpack(constants[k])); }
   }
-  elements[i] = pack(fr_reduce(x));
-}`,
+  elements[i] = pack(x);`),
   });

@@ -6,8 +6,8 @@
  * Montgomery factor. Montgomery multiplication divides by F, so the product of two such values is a plain value that
  * needs no conversion.
  */
-import { LIMB_FORMS, type LimbBits, limbsOf } from './limbs.ts';
-import { type BufferDeclaration, type Shader, shader } from './shader.ts';
+import type { Limbs } from './limbs.ts';
+import { type BufferDeclaration, forEachThread, type Shader, shader } from './shader.ts';
 
 /**
  * The form of a key's H points. `folded` means that the key has `FoldedPoints`. `odd` is snarkjs's form: for a key with
@@ -24,22 +24,16 @@ export const vectorsOf = (kind: QuotientKind): number => (kind === 'folded' ? 2 
 const ROWS = (kind: QuotientKind): readonly BufferDeclaration[] =>
   kind === 'folded' ? [{ name: 'rows', type: 'array<Words>', writable: true }] : [];
 
-const zeroOf = (limbBits: LimbBits): string =>
-  `F(${limbsOf(LIMB_FORMS[limbBits], 0n)
-    .map((limb) => `${limb}u`)
-    .join(', ')})`;
-
 /**
  * Builds the shader that multiplies the matrices A and B (see `SparseRows`) by `witnesses` and writes the results to
  * `vectors`. For the `odd` kind, the shader also writes the pointwise product of the two results. For `folded`, the
  * shader saves a copy of both results in `rows`. There is one thread per row and proof, and adjacent threads handle the
  * same row to avoid divergence.
  */
-export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
+export const rowsShader = (limbs: Limbs, kind: QuotientKind): Shader =>
   shader({
     name: `quotient-rows-${kind}`,
-    limbBits,
-    fields: ['fr'],
+    field: ['fr', limbs],
     buffers: [
       { name: 'witnesses', type: 'array<Words>' },
       { name: 'values', type: 'array<Words>' },
@@ -48,14 +42,11 @@ export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
       { name: 'vectors', type: 'array<Words>', writable: true },
       ...ROWS(kind),
     ],
-    numbers: ['first', 'end', 'proofs', 'witnessesAt', 'wires', 'domainBits'],
-    body: `@compute @workgroup_size(64) fn main(@builtin(global_invocation_id) id: vec3u, @builtin(num_workgroups) groups: vec3u) {
-  let i = numbers.first + id.x + id.y * groups.x * 64u;
-  if (i >= numbers.end) { return; }
-  let line = lines[i / numbers.proofs];
+    numbers: ['proofs', 'wires', 'domainBits'],
+    body: forEachThread(`  let line = lines[i / numbers.proofs];
   let proof = i % numbers.proofs;
-  let witness = numbers.witnessesAt + proof * numbers.wires;
-  var a = ${zeroOf(limbBits)};
+  let witness = proof * numbers.wires;
+  var a = F();
   var b = a;
   var c = a;
   for (var k = line.y; k < line.w${kind === 'odd' ? ' + 1u' : ''}; k++) {
@@ -73,8 +64,7 @@ export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
   let next = 1u << numbers.domainBits;
   vectors[at] = pack(a);
   vectors[at + next] = pack(b);
-  ${kind === 'odd' ? 'vectors[at + 2u * next] = pack(c);' : 'rows[at] = pack(a); rows[at + next] = pack(b);'}
-}`,
+  ${kind === 'odd' ? 'vectors[at + 2u * next] = pack(c);' : 'rows[at] = pack(a); rows[at + next] = pack(b);'}`),
   });
 
 /**
@@ -84,21 +74,17 @@ export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
  * - `scalars`: the output buffer.
  * - `points`: the number of scalars to write per proof.
  */
-export const scalarsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
+export const scalarsShader = (limbs: Limbs, kind: QuotientKind): Shader =>
   shader({
     name: `quotient-scalars-${kind}`,
-    limbBits,
-    fields: ['fr'],
+    field: ['fr', limbs],
     buffers: [
       { name: 'scalars', type: 'array<Words>', writable: true },
       { name: 'vectors', type: 'array<Words>' },
       ...ROWS(kind).map(({ name, type }) => ({ name, type })),
     ],
-    numbers: ['first', 'end', 'scalarsAt', 'points', 'domainBits'],
-    body: `@compute @workgroup_size(64) fn main(@builtin(global_invocation_id) id: vec3u, @builtin(num_workgroups) groups: vec3u) {
-  let i = numbers.first + id.x + id.y * groups.x * 64u;
-  if (i >= numbers.end) { return; }
-  let next = 1u << numbers.domainBits;
+    numbers: ['points', 'domainBits'],
+    body: forEachThread(`  let next = 1u << numbers.domainBits;
   let own = i % numbers.points;
   let at = ((i / numbers.points) * ${vectorsOf(kind)}u) << numbers.domainBits;
   let moved = at + ((next - own) & (next - 1u));
@@ -106,12 +92,11 @@ ${
   kind === 'odd'
     ? `  let product = fr_mul(unpack(vectors[moved]), unpack(vectors[moved + next]));
   let scalar = fr_sub(product, unpack(vectors[moved + 2u * next]));`
-    : `  var scalar = ${zeroOf(limbBits)};
+    : `  var scalar = F();
   for (var side = 0u; side < 2u; side++) {
     let product = fr_mul(unpack(rows[at + own + side * next]), unpack(vectors[moved + (1u - side) * next]));
     scalar = fr_add(scalar, product);
   }`
 }
-  scalars[numbers.scalarsAt + i] = pack(fr_reduce(scalar));
-}`,
+  scalars[i] = fr_canonical(scalar);`),
   });
