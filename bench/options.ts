@@ -60,6 +60,7 @@ export const WORKER_SETTINGS = [
   'zkp.kernel',
   'zkp.rewrite_calculators',
   'zkp.gpu_adapter',
+  'zkp.gpu_memory_mb',
   'zkp.command',
 ] as const;
 

@@ -138,6 +138,7 @@ x-gpu-worker: &gpu-worker
 x-gpu-worker-settings: &gpu-worker-settings
   <<: *worker-settings
   ZKRAFT_ZKP_GPU_ADAPTER: '${ZKRAFT_ZKP_GPU_ADAPTER:-}'
+  ZKRAFT_ZKP_GPU_MEMORY_MB: '${ZKRAFT_ZKP_GPU_MEMORY_MB:-0}'
   # Hide the software adapter, so that a worker that cannot reach its GPU fails with an error.
   VK_LOADER_DRIVERS_DISABLE: lvp_*
 

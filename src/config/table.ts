@@ -472,6 +472,11 @@ export const SETTINGS = {
     '',
     'The GPU to use (experimental). One or two digits are an index in the list of zkraft info --gpu-test; any other value, such as 4090, is part of a name. If empty, zkraft requests the high-performance WebGPU adapter.',
   ),
+  'zkp.gpu_memory_mb': setting(
+    count(0, 16_777_216),
+    0,
+    'GPU memory in MiB that the webgpu backend may use for proving keys, tables and working buffers (experimental). With 0, the backend chooses an amount for the card.',
+  ),
   'zkp.kernel': setting(
     oneOf('auto', 'native', 'avx512', 'avx2', 'fma2', 'int2'),
     'auto',

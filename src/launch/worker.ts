@@ -313,6 +313,7 @@ const backendConfigOf = (config: Config, logger: Logger): ProverConfig => ({
   kernel: config.get('zkp.kernel'),
   rewriteCalculators: config.get('zkp.rewrite_calculators'),
   gpuAdapter: config.get('zkp.gpu_adapter'),
+  gpuMemoryBytesMax: config.get('zkp.gpu_memory_mb') * 2 ** 20,
   command: config.get('zkp.command'),
   onWarning: (message) => logger.warn(message),
 });

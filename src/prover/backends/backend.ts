@@ -104,6 +104,22 @@ export interface ProverSettings {
    */
   readonly gpuAdapter?: string;
   /**
+   * Bytes of GPU memory that the `webgpu` backend may use for keys, tables and working buffers. Default, also for 0: an
+   * amount that the backend chooses for the card.
+   * @experimental
+   */
+  readonly gpuMemoryBytesMax?: number;
+  /**
+   * Forces one form of the shaders' arithmetic. Default: the form that the backend chooses for the card.
+   * @internal
+   */
+  readonly gpuForm?: string;
+  /**
+   * If set, the GPU times its shaders, and this function receives their milliseconds by name.
+   * @internal
+   */
+  readonly onGpuProfile?: (shaderMs: Readonly<Record<string, number>>) => void;
+  /**
    * If true, the `webgpu` backend sends every proof to the GPU, and the threads prove only after a failure. By default,
    * the GPU and the threads share the proofs according to their measured speeds.
    * @experimental
@@ -115,8 +131,8 @@ export interface ProverSettings {
    */
   readonly command?: readonly string[];
   /**
-   * Directory in which the `command` backend keeps the files for `{zkey}` across restarts. The other backends do not
-   * use it. Default: a temporary directory.
+   * Directory in which the `command` backend keeps the files for `{zkey}` across restarts, and the `webgpu` backend
+   * what it has measured of a card. By default, nothing outlives the prover.
    */
   readonly cacheDir?: string;
   /** Called for non-fatal problems with the GPU, `kernel` or `cacheDir`. Proving continues. */

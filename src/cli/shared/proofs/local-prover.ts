@@ -16,6 +16,7 @@ export function proverConfig(
     kernel: settings.get('zkp.kernel'),
     rewriteCalculators: settings.get('zkp.rewrite_calculators'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
+    gpuMemoryBytesMax: settings.get('zkp.gpu_memory_mb') * 2 ** 20,
     forceGpu: true,
     cacheDir: resolve(settings.get('data.dir'), 'prover-cache'),
     onWarning: (message) => terminal.warn(message),

@@ -48,14 +48,18 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
 }
 
 /** Starts the GPU process and waits until it has opened a device. */
-async function openGpu({
-  gpuAdapter,
-  onWarning,
-  onGpuFailure,
-  onGpuStep,
-  gpuOpenSignal: signal,
-}: ProverSettings): Promise<GpuHost> {
-  const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning, onFailure: onGpuFailure, onStep: onGpuStep });
+async function openGpu(settings: ProverSettings): Promise<GpuHost> {
+  const { onWarning, gpuOpenSignal: signal } = settings;
+  const gpu = new GpuHost({
+    adapter: settings.gpuAdapter || undefined,
+    memoryBytesMax: settings.gpuMemoryBytesMax || undefined,
+    form: settings.gpuForm,
+    cacheDir: settings.cacheDir,
+    onWarning,
+    onFailure: settings.onGpuFailure,
+    onStep: settings.onGpuStep,
+    onProfile: settings.onGpuProfile,
+  });
   try {
     const report = await gpu.run('report', null, { signal }).catch((error) => explainFailedOpen(error, signal));
     const warning = onWarning && (await substituteWarning(report));

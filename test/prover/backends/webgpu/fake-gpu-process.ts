@@ -1,8 +1,13 @@
-/** A GPU process with a fake device. It simulates driver crashes and hangs on request. */
+/** A GPU process with a fake device, or a real one for the adapter `real`. It simulates driver faults on request. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { sha256Hex, ZkraftError } from '../../../../src/common/index.ts';
+import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
 import type { AdapterReport, Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
-import type { CallHandlers, GpuProcessOptions } from '../../../../src/prover/backends/webgpu/host/protocol.ts';
+import type {
+  CallContext,
+  CallHandlers,
+  GpuProcessOptions,
+} from '../../../../src/prover/backends/webgpu/host/protocol.ts';
 import { serveGpuCalls } from '../../../../src/prover/backends/webgpu/host/serve.ts';
 
 export interface FakeCalls {
@@ -10,6 +15,14 @@ export interface FakeCalls {
   readonly echo: { readonly args: unknown; readonly result: unknown };
   /** Returns the SHA-256 of its payload. */
   readonly hash: { readonly args: null; readonly result: string };
+  /** Like `hash`, but leaves the GPU to the next call, and reads its payload only after an abort or the call `resume`. */
+  readonly overlap: { readonly args: 'ok' | 'failing operation'; readonly result: string };
+  /** Lets the waiting calls of `overlap` go on, the last one first, and returns their number. */
+  readonly resume: { readonly args: null; readonly result: number };
+  /** Describes the fake device's staging buffers, once those that have been released are wiped. */
+  readonly staging: { readonly args: null; readonly result: { readonly sizes: number[]; readonly isZero: boolean } };
+  /** Sends a profile and returns the options of the process. */
+  readonly options: { readonly args: null; readonly result: GpuProcessOptions };
   readonly fail: { readonly args: null; readonly result: never };
   /** Runs for at least `ms` milliseconds, checking the abort signal regularly. */
   readonly work: { readonly args: { readonly ms: number }; readonly result: 'worked' };
@@ -23,13 +36,53 @@ const order = JSON.parse(process.argv[2] ?? '{}') as GpuProcessOptions;
 const never = new Promise<undefined>(() => undefined);
 let submitted: Promise<undefined> = Promise.resolve(undefined);
 let lose: (reason: string) => void = () => undefined;
-const gpu = {
+let isOperationFailing = false;
+const resumers: (() => void)[] = [];
+const buffers = new Set<FakeBuffer>();
+
+/** A mappable buffer on a device that has no memory for more than 8 MiB. */
+class FakeBuffer {
+  readonly size: number;
+  readonly memory: Uint8Array;
+
+  constructor({ size }: GPUBufferDescriptor) {
+    this.size = size;
+    this.memory = new Uint8Array(size);
+    buffers.add(this);
+  }
+
+  async mapAsync(): Promise<void> {
+    if (this.size > 2 ** 23) throw new Error('invalid buffer');
+  }
+
+  getMappedRange = () => this.memory.buffer;
+  unmap = () => undefined;
+  destroy = () => buffers.delete(this);
+}
+
+const fake = {
   report: { device: 'fake' } as AdapterReport,
-  device: { queue: { onSubmittedWorkDone: () => submitted } },
+  device: {
+    queue: { onSubmittedWorkDone: () => submitted },
+    limits: { maxBufferSize: 2 ** 30 },
+    createBuffer: (descriptor: GPUBufferDescriptor) => new FakeBuffer(descriptor),
+    pushErrorScope: () => undefined,
+    popErrorScope: async () => null,
+  },
   lost: new Promise<string>((resolve) => (lose = resolve)),
-  operation: (work: () => Promise<unknown>) => work(),
+  async operation(work: () => Promise<unknown>) {
+    isOperationFailing = false;
+    await work();
+    if (isOperationFailing) throw new Error('WebGPU error');
+  },
+  read: async ({ memory }: FakeBuffer) => memory,
   close: async () => undefined,
 } as unknown as Gpu;
+
+async function hashPayload({ gpu, payload }: CallContext): Promise<string> {
+  if (payload === undefined) return 'none';
+  return sha256Hex((await gpu.read(payload.buffer)).subarray(0, payload.bytes));
+}
 
 let starts = 0;
 /** Tells the host's `onWarning` that a call has started. The host drops repeated lines, so each has a number. */
@@ -37,10 +90,37 @@ const reportStart = (): unknown => process.stderr.write(`started ${++starts}\n`)
 
 const CALLS: CallHandlers<FakeCalls> = {
   echo: async () => async (args) => args,
-  hash:
+  hash: async () => (_, context) => hashPayload(context),
+  overlap: async () => async (mode, context) => {
+    isOperationFailing = mode === 'failing operation';
+    return async () => {
+      reportStart();
+      await new Promise<void>((resolve) => {
+        resumers.unshift(resolve);
+        context.signal.addEventListener('abort', () => resolve());
+      });
+      return await hashPayload(context);
+    };
+  },
+  resume: async () => async () => {
+    const waiting = resumers.splice(0);
+    for (const resume of waiting) {
+      resume();
+      await wait(20);
+    }
+    return waiting.length;
+  },
+  staging: async () => async () => {
+    const isZero = (): boolean => [...buffers].every(({ memory }) => memory.every((byte) => byte === 0));
+    for (let i = 0; i < 500 && !isZero(); i++) await wait(20);
+    return { sizes: [...buffers].map(({ size }) => size), isZero: isZero() };
+  },
+  options:
     async () =>
-    async (_, { payload }) =>
-      sha256Hex(payload),
+    async (_, { gpu }) => {
+      gpu.onProfile?.({ ntt: 1.5 });
+      return order;
+    },
   fail: async () => async () => {
     throw new ZkraftError('zkey_invalid', 'simulated failure', { field: 'zkey' });
   },
@@ -73,7 +153,15 @@ const CALLS: CallHandlers<FakeCalls> = {
 };
 
 await serveGpuCalls(CALLS, async () => {
-  if (order.adapter !== 'none') return gpu;
+  if (order.adapter === 'real') {
+    const gpu = await openDawn([]);
+    // A buffer beyond the device's limit fails as one without memory does, and needs no large payload.
+    const create = gpu.device.createBuffer.bind(gpu.device);
+    gpu.device.createBuffer = ({ size, usage }) => create({ size: size > 2 ** 23 ? 2 ** 40 : size, usage });
+    return gpu;
+  }
+  Object.assign(globalThis, { GPUBufferUsage: {}, GPUMapMode: {} });
+  if (order.adapter !== 'none') return fake;
   process.stderr.write('no such library');
   throw new ZkraftError('backend_unavailable', 'no GPU was found', { field: 'backend' });
 });

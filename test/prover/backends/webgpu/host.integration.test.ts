@@ -2,16 +2,20 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomFillSync } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
+import type { Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { sha256Hex } from '../../../../src/common/index.ts';
 import { GpuHost, type GpuHostOptions } from '../../../../src/prover/backends/webgpu/host/index.ts';
+import { LaneWriter } from '../../../../src/prover/backends/webgpu/host/payloads.ts';
+import { SupervisedProcess } from '../../../../src/prover/backends/webgpu/host/supervised-process.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
+import { onEachGpuAdapter } from '../../../support/gpu-adapters.ts';
 import { scaled } from '../../../support/scale.ts';
 import type { FakeCalls } from './fake-gpu-process.ts';
 
-// These tests need no GPU, because the child process simulates the device.
+// Most of these tests need no GPU, because the child process simulates the device.
 const FILE = new URL('./fake-gpu-process.js', import.meta.url);
 const HOUR_MS = 3_600_000;
 /**
@@ -28,6 +32,8 @@ function fakeHost(options: GpuHostOptions = {}): GpuHost<FakeCalls> & { nextStar
 }
 const settled = (promises: readonly Promise<unknown>[]) => Promise.allSettled(promises);
 const codeOf = (end: PromiseSettledResult<unknown>) => (end.status === 'rejected' ? end.reason.code : 'fulfilled');
+const randomPayload = (length: number): Uint8Array =>
+  randomFillSync(new Uint8Array(new SharedArrayBuffer(length + 3), 3));
 
 describe('GpuHost calls', () => {
   let host: ReturnType<typeof fakeHost>;
@@ -55,20 +61,18 @@ describe('GpuHost calls', () => {
 
   it('GPU calls run in submission order, and a call submitted to a full queue fails with the code "overloaded"', async () => {
     const ended: string[] = [];
-    const calls = ['first', 'second', 'third', 'fourth'].map(async (name) => {
+    const calls = ['first', 'second', 'third', 'fourth', 'fifth'].map(async (name) => {
       await host.run('work', { ms: 30 });
       ended.push(name);
     });
     await assert.rejects(host.run('echo', 4), isCodedError('overloaded', /queue is full \(2 calls\)/));
     await Promise.all(calls);
-    assert.deepEqual(ended, ['first', 'second', 'third', 'fourth']);
+    assert.deepEqual(ended, ['first', 'second', 'third', 'fourth', 'fifth']);
   });
 
   it('the next call and its payload are sent while a call runs, and a cancelled call does not shift later payloads', async () => {
     const [stop, cancel] = [new AbortController(), new AbortController()];
-    const payloads = [3_000_001, 5, 70_000].map((length) =>
-      randomFillSync(new Uint8Array(new SharedArrayBuffer(length))),
-    );
+    const payloads = [3_000_001, 5, 70_000].map(randomPayload);
     const running = settled([host.run('work', { ms: HOUR_MS }, { signal: stop.signal })]);
     const cancelled = settled([host.run('hash', null, { payload: payloads[0], signal: cancel.signal })]);
     await host.nextStart();
@@ -95,6 +99,124 @@ describe('GpuHost calls', () => {
     assert.deepEqual((await ends).map(codeOf), ['prover_aborted']);
     assert.equal(await host.run('echo', 'next'), 'next');
     assert.equal(host.incarnation, 1, 'the call must stop without a kill');
+  });
+});
+
+describe('GpuHost payloads and overlapping calls', { timeout: 120_000 }, () => {
+  it('payloads of any size arrive unchanged, and their staging buffers are reused and wiped', async () => {
+    await using host = fakeHost();
+    const payloads = [1, 2, 3, 65_537, 5_000_001, 4, 3_000_000].map(randomPayload);
+    for (const payload of payloads) assert.equal(await host.run('hash', null, { payload }), sha256Hex(payload));
+    assert.equal(await host.run('hash', null, { payload: new Uint8Array() }), 'none');
+    await assert.rejects(host.run('fail', null, { payload: payloads[4] }), { code: 'zkey_invalid' });
+    assert.deepEqual(await host.run('staging', null), { sizes: [2 ** 23], isZero: true });
+  });
+
+  it('a payload for which the GPU has no memory fails only its own call', async () => {
+    await using host = fakeHost();
+    const [before, large, after] = [300_001, 9_000_001, 700_001].map(randomPayload) as [
+      Uint8Array,
+      Uint8Array,
+      Uint8Array,
+    ];
+    const hash = (payload: Uint8Array) => host.run('hash', null, { payload }).catch((error) => error.problem);
+    assert.deepEqual(await Promise.all([before, large, after].map(hash)), [
+      sha256Hex(before),
+      'the GPU is out of memory',
+      sha256Hex(after),
+    ]);
+  });
+
+  onEachGpuAdapter('payloads reach a real device, also after one that it cannot allocate', async (run) => {
+    assert.deepEqual(await run(new URL('./payloads-body.js', import.meta.url)), [
+      'intact',
+      'intact',
+      'the GPU is out of memory',
+      'intact',
+      'intact',
+    ]);
+  });
+
+  it('later calls run while two wait for their results, which keep their payloads and their order', async () => {
+    await using host = fakeHost();
+    const payloads = [400_001, 400_002].map(randomPayload);
+    const results: unknown[] = [];
+    const calls = [...payloads.map((payload) => host.run('overlap', 'ok', { payload })), host.run('resume', null)];
+    await Promise.all(calls.map(async (call) => results.push(await call)));
+    assert.deepEqual(results, [...payloads.map((payload) => sha256Hex(payload)), 2]);
+  });
+
+  it('the wait for a result also runs after a failed operation, and receives an abort', async () => {
+    await using host = fakeHost();
+    const failing = assert.rejects(host.run('overlap', 'failing operation'), /WebGPU error/);
+    assert.equal(await host.run('resume', null), 1);
+    await failing;
+    const stop = new AbortController();
+    const aborted = host.run('overlap', 'ok', { signal: stop.signal, payload: randomPayload(9) });
+    await host.nextStart();
+    stop.abort();
+    await assert.rejects(aborted, { code: 'prover_aborted' });
+    assert.deepEqual([(await host.run('staging', null)).isZero, host.incarnation], [true, 1]);
+  });
+
+  it('a call that is cancelled during its transfer rejects at once, and its handler never runs', async (t) => {
+    await using host = fakeHost();
+    await host.run('echo', null);
+    // Without the abort message, only the lanes can tell the child, as when the payload overtakes that message.
+    const { send } = SupervisedProcess.prototype;
+    t.mock.method(
+      SupervisedProcess.prototype,
+      'send',
+      function (this: SupervisedProcess, ...args: Parameters<typeof send>) {
+        if (args[0].type !== 'abort') send.apply(this, args);
+      },
+    );
+    const [payload, stop] = [randomPayload(8_000_000), new AbortController()];
+    process.kill(host.pid as number, 'SIGSTOP');
+    const cancelled = host.run('misbehave', 'exit', { payload, signal: stop.signal });
+    await wait(50);
+    stop.abort();
+    await assert.rejects(cancelled, { code: 'prover_aborted' });
+    randomFillSync(payload);
+    process.kill(host.pid as number, 'SIGCONT');
+    assert.equal(await host.run('hash', null, { payload }), sha256Hex(payload));
+    assert.deepEqual([(await host.run('staging', null)).isZero, host.incarnation], [true, 1]);
+  });
+
+  it('if the GPU process is killed during a transfer, its replacement receives only later payloads', async () => {
+    await using host = fakeHost();
+    await host.run('echo', null);
+    process.kill(host.pid as number, 'SIGSTOP');
+    const ends = settled([1, 2, 3].map(() => host.run('hash', null, { payload: randomPayload(4_000_000) })));
+    await wait(50);
+    process.kill(host.pid as number, 'SIGKILL');
+    assert.deepEqual((await ends).map(codeOf), Array(3).fill('prover_crashed'));
+    const payload = randomPayload(1_000_001);
+    assert.equal(await host.run('hash', null, { payload }), sha256Hex(payload));
+  });
+
+  it('the descriptor of a lane stays open until its pending write has ended', async (t) => {
+    const child = spawn('sleep', ['600'], { stdio: ['pipe', 'ignore', 'ignore'] });
+    t.after(() => child.kill('SIGKILL'));
+    const socket = child.stdin as Socket;
+    const events: string[] = [];
+    const written = new LaneWriter(socket, 0).write(new Uint8Array(2 ** 24), () => true);
+    void written.then(() => events.push('write ended'));
+    const closed = once(socket, 'close').then(() => events.push('closed'));
+    await wait(50);
+    socket.destroy();
+    await wait(50);
+    child.kill('SIGKILL');
+    await Promise.all([written, closed]);
+    assert.deepEqual(events, ['write ended', 'closed']);
+  });
+
+  it('the GPU process receives its settings and sends profiles', async () => {
+    const profiles: unknown[] = [];
+    const settings = { memoryBytesMax: 5, form: 'wide', cacheDir: '/cache' };
+    await using host = fakeHost({ ...settings, onProfile: (shaderMs) => profiles.push(shaderMs) });
+    assert.deepEqual(await host.run('options', null), { ...settings, isProfiled: true });
+    assert.deepEqual(profiles, [{ ntt: 1.5 }]);
   });
 });
 
@@ -217,6 +339,12 @@ describe('GPU process lifetime', () => {
       await waitForExit(pid);
     });
   }
+
+  it('a parent can exit while a hung GPU process blocks the write of a payload', { timeout: 120_000 }, async () => {
+    const { pid, ended } = await startParent('exit');
+    assert.deepEqual(await ended, [0, null]);
+    await waitForExit(pid);
+  });
 
   it('an idle GPU process lets its parent process exit, and then exits too', async () => {
     const { parent, pid, ended } = await startParent('leave');

@@ -83,6 +83,8 @@ export class Gpu {
    * that a message can leave before the driver blocks the thread.
    */
   onCompiling: ((shader: string | undefined) => Promise<void> | void) | undefined;
+  /** Receives the GPU's time in milliseconds, by shader. */
+  onProfile: ((shaderMs: Readonly<Record<string, number>>) => void) | undefined;
   readonly #kernels = new Map<string, Promise<Kernel>>();
   #lastCompilation: Promise<unknown> = Promise.resolve();
   /** The buffers that the innermost running `operation` has created. */

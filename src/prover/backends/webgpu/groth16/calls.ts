@@ -23,7 +23,14 @@ export const loadKey: CallHandler<GpuCalls['load-key']> = async ({ digest, zkey 
 export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest }, { gpu, payload, signal }) => {
   const keys = await residentKeys(gpu);
   const before = process.cpuUsage();
-  const msms = await keys.computeMsms(digest, payload, signal);
+  if (payload === undefined) return null;
+  const copy = gpu.buffer(payload.bytes);
+  const encoder = gpu.device.createCommandEncoder();
+  encoder.copyBufferToBuffer(payload.buffer, 0, copy, 0, payload.bytes);
+  gpu.device.queue.submit([encoder.finish()]);
+  const witnesses = await gpu.read(copy).finally(() => gpu.wipe([copy]));
+  copy.destroy();
+  const msms = await keys.computeMsms(digest, witnesses, signal).finally(() => witnesses.fill(0));
   if (msms === undefined) return null;
   const { user, system } = process.cpuUsage(before);
   return { ...msms, cpuMs: (user + system) / 1_000 };

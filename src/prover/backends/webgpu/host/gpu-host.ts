@@ -1,6 +1,6 @@
 /**
- * Runs GPU calls, one at a time, in a supervised child process. The next call is sent while one runs, so that the GPU
- * does not wait for its arguments.
+ * Runs GPU calls, in order, in a supervised child process. The child holds up to three, so that the GPU waits neither
+ * for a payload nor for the reading of a result.
  *
  * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued calls reject
  * with `prover_crashed`, so that callers can fall back to the CPU. New calls are rejected during a backoff period, after
@@ -13,15 +13,15 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { type BackoffOptions, backoffMs, formatMs, ZkraftError } from '../../../../common/core/index.ts';
 import { unpackError } from '../../../threads/stacks.ts';
 import type { AdapterReport } from '../device/index.ts';
-import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
+import type { CallShapes, FromGpuProcess, GpuCalls, GpuProcessOptions } from './protocol.ts';
 import { adapterName, SupervisedProcess } from './supervised-process.ts';
 
-export interface GpuHostOptions {
+export interface GpuHostOptions extends Pick<GpuProcessOptions, 'memoryBytesMax' | 'form' | 'cacheDir'> {
   /** Index or part of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
   readonly adapter?: string | undefined;
   /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
   readonly dawn?: readonly string[];
-  /** Maximum number of queued calls, excluding the running call and the next. Default 64. */
+  /** Maximum number of queued calls, excluding those that the child process holds. Default 64. */
   readonly queueMax?: number;
   /** Time without a message after which a busy child process is killed. Default 30 s, or 300 s on a software adapter. */
   readonly silenceMsMax?: number;
@@ -38,6 +38,8 @@ export interface GpuHostOptions {
   readonly onFailure?: ((message: string) => void) | undefined;
   /** Called when a slow step begins, with a phrase such as "compiling the shader ntt". */
   readonly onStep?: ((step: string) => void) | undefined;
+  /** If set, the child process times its shaders, and this function receives their milliseconds by name. */
+  readonly onProfile?: ((shaderMs: Readonly<Record<string, number>>) => void) | undefined;
   /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
   readonly file?: URL;
 }
@@ -61,8 +63,8 @@ interface Entry {
 }
 
 const QUEUE_MAX = 64;
-/** Number of calls that the child process holds: the running one and the next. */
-const SENT_MAX = 2;
+/** Number of calls that the child process holds: one whose result is awaited, one that is submitted, and one that arrives. */
+const SENT_MAX = 3;
 const GRACE_MS = 2_000;
 const CRASH_BACKOFF = { initialMs: 1_000, capMs: 60_000 };
 /**
@@ -79,7 +81,7 @@ const EXIT_TIMEOUT_MS = 10_000;
 export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements AsyncDisposable {
   readonly #options: GpuHostOptions;
   readonly #waiting: Entry[] = [];
-  /** The calls that the child process has received. It is running the first. */
+  /** The calls that the child process has received. It responds to them in order. */
   readonly #sent: Entry[] = [];
   #process: SupervisedProcess | undefined;
   /** Resolves when the most recent child has exited. */
@@ -220,7 +222,11 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     const next = this.#waiting.shift() as Entry;
     try {
       const { id, kind, args, payload } = next;
-      this.#process.send({ type: 'call', id, kind, args, payloadBytes: payload?.length ?? 0 }, payload);
+      this.#process.send(
+        { type: 'call', id, kind, args, payloadBytes: payload?.length ?? 0 },
+        payload,
+        () => !next.isCancelled,
+      );
       this.#sent.push(next);
     } catch (thrown) {
       next.settle({ error: ZkraftError.from(thrown) });
@@ -254,11 +260,20 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   }
 
   #launch(): void {
-    const { adapter, dawn, silenceMsMax, onWarning = () => undefined } = this.#options;
+    const {
+      adapter,
+      dawn,
+      memoryBytesMax,
+      form,
+      cacheDir,
+      onProfile,
+      silenceMsMax,
+      onWarning = () => undefined,
+    } = this.#options;
     this.#incarnation += 1;
     const started = new SupervisedProcess({
       file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
-      selection: { adapter, dawn },
+      selection: { adapter, dawn, memoryBytesMax, form, cacheDir, isProfiled: onProfile !== undefined },
       silenceMsMax,
       onMessage: (message) => this.#onMessage(message),
       onEnd: (reason) => {
@@ -273,6 +288,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
 
   #onMessage(message: FromGpuProcess): void {
     if (message.type === 'ready') this.#report = message.report;
+    if (message.type === 'profile') this.#options.onProfile?.(message.shaderMs);
     if (message.type === 'compiling') {
       // One call can compile twenty shaders, each of which has a deadline of its own.
       for (const call of [...this.#sent, ...this.#waiting]) call.restartTimer();
@@ -312,7 +328,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   }
 
   #rejectAll(error: ZkraftError): void {
-    for (const entry of [...this.#detachProcess(), ...this.#waiting.splice(0)]) entry.settle({ error });
+    for (const entry of [...this.#detachProcess(), ...this.#waiting.splice(0)]) {
+      entry.isCancelled = true;
+      entry.settle({ error });
+    }
   }
 
   /** Rejects all calls with `shutting_down` and stops the child process. Idempotent. */

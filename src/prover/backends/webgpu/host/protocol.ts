@@ -1,8 +1,8 @@
 /**
  * The calls and IPC messages exchanged with the GPU process.
  *
- * Messages are structured clones. A call can also have a payload, which follows on a pipe of its own: cloning the witnesses
- * of a call would block both processes for up to a second, and leave copies that cannot be wiped.
+ * Messages are structured clones. A call can also have a payload, which travels separately (see payloads.ts): cloning the
+ * witnesses of a call would block both processes for up to a second, and leave copies that cannot be wiped.
  *
  * Field elements are 32 bytes, little-endian. Point coordinates are in Montgomery form
  * with R = 2^256, as in a zkey; witness values are canonical.
@@ -16,9 +16,6 @@ import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
 import type { GroupName } from '../wgsl/curve.ts';
 
-/** File descriptor of the pipe for payloads in the GPU process. */
-export const PAYLOAD_FD = 4;
-
 export interface CallShape {
   readonly args: unknown;
   readonly result: unknown;
@@ -30,10 +27,16 @@ export interface CallShape {
  */
 export type CallShapes<Calls> = { readonly [K in keyof Calls]: CallShape };
 
+/** A payload in the first `bytes` of an unmapped buffer with the usage `COPY_SRC`. Only zeros follow it. */
+export interface Payload {
+  readonly buffer: GPUBuffer;
+  readonly bytes: number;
+}
+
 export interface CallContext {
   readonly gpu: Gpu;
-  /** The call's payload, which is wiped when the handler ends. */
-  readonly payload: Uint8Array;
+  /** The call's payload, unless it is empty. It is wiped and reused once the call has its result. */
+  readonly payload: Payload | undefined;
   /**
    * Abort signal that the handler must check between GPU submissions. If the handler does not stop within `graceMs` of
    * an abort, the parent kills the GPU process.
@@ -41,10 +44,14 @@ export interface CallContext {
   readonly signal: AbortSignal;
 }
 
+/**
+ * A handler that has submitted all its work may resolve to a function that waits for the result. The next call then
+ * starts. The function is called once, outside `Gpu.operation`, even if the call was aborted or its operation failed.
+ */
 export type CallHandler<Shape extends CallShape> = (
   args: Shape['args'],
   context: CallContext,
-) => Promise<Shape['result']>;
+) => Promise<Shape['result'] | (() => Promise<Shape['result']>)>;
 
 /** A loader for the handler of each call kind. */
 export type CallHandlers<Calls extends CallShapes<Calls>> = {
@@ -91,14 +98,22 @@ interface KeyCalls {
   };
 }
 
-/** Adapter selection, passed to the GPU process as a JSON argument. */
+/** Settings that are passed to the GPU process as a JSON argument. */
 export interface GpuProcessOptions {
   readonly adapter?: string | undefined;
   readonly dawn?: readonly string[] | undefined;
+  /** GPU memory that keys, tables and working buffers may use. By default, the GPU process chooses it for the card. */
+  readonly memoryBytesMax?: number | undefined;
+  /** The form of the shaders' arithmetic. By default, the GPU process chooses it for the card. */
+  readonly form?: string | undefined;
+  /** Whether to time each shader and send `profile` messages. */
+  readonly isProfiled?: boolean | undefined;
+  /** Directory for what the GPU process remembers across restarts. It may not exist yet. */
+  readonly cacheDir?: string | undefined;
 }
 
 export type ToGpuProcess =
-  /** A call, which starts when the earlier ones have ended. */
+  /** A call, which starts when the earlier ones have submitted their work. Responses keep the order of the calls. */
   | {
       readonly type: 'call';
       readonly id: number;
@@ -117,6 +132,8 @@ export type FromGpuProcess =
   | { readonly type: 'alive' }
   /** Sent with a shader's name when its compilation begins, and with `shader` undefined when the compilation ends. */
   | { readonly type: 'compiling'; readonly shader: string | undefined }
+  /** The GPU's time in milliseconds, by shader. */
+  | { readonly type: 'profile'; readonly shaderMs: Readonly<Record<string, number>> }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }
   | { readonly type: 'failed'; readonly id: number; readonly error: PackedError }
   /** Fatal error: the device could not be opened or was lost. */

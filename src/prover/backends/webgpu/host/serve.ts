@@ -7,21 +7,21 @@
  *
  * After a fatal error the process kills itself with SIGKILL, because a normal exit would wait for the GPU.
  */
-import { Socket } from 'node:net';
 import { setTimeout as wait } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { ZkraftError } from '../../../../common/core/index.ts';
 import { packError } from '../../../threads/stacks.ts';
 import type { Gpu } from '../device/index.ts';
-import {
-  type CallContext,
-  type CallHandler,
-  type CallHandlers,
-  type CallShape,
-  type CallShapes,
-  type FromGpuProcess,
-  PAYLOAD_FD,
-  type ToGpuProcess,
+import { StagingPool } from '../device/staging.ts';
+import { receivePayload, wipeInBackground } from './payloads.ts';
+import type {
+  CallHandler,
+  CallHandlers,
+  CallShape,
+  CallShapes,
+  FromGpuProcess,
+  Payload,
+  ToGpuProcess,
 } from './protocol.ts';
 
 const HEARTBEAT_INTERVAL_MS = 500;
@@ -52,6 +52,7 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
     return;
   }
   gpu.onCompiling = (shader) => send({ type: 'compiling', shader });
+  gpu.onProfile = (shaderMs) => void send({ type: 'profile', shaderMs });
   let closing = false;
   gpu.lost.then(async (reason) => {
     if (closing) return;
@@ -59,24 +60,13 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
     killSelf();
   });
 
-  const receive = payloadReceiver();
-  const unfinished = new Map<number, AbortController>();
-  let last: Promise<unknown> = Promise.resolve();
+  const calls = new CallPipeline(gpu, loaders);
   process.on('message', async (message: ToGpuProcess) => {
-    if (message.type === 'call') {
-      const stop = new AbortController();
-      unfinished.set(message.id, stop);
-      const receiving = receive(message.payloadBytes);
-      last = last.then(async () => {
-        await runCall(loaders, message, { gpu, signal: stop.signal, payload: await receiving });
-        unfinished.delete(message.id);
-      });
-    } else if (message.type === 'abort') {
-      unfinished.get(message.id)?.abort();
-    } else {
+    if (message.type === 'call') void calls.serve(message);
+    else if (message.type === 'abort') calls.abort(message.id);
+    else {
       closing = true;
-      for (const stop of unfinished.values()) stop.abort();
-      await last;
+      await calls.close();
       await gpu.close();
       process.exit(0);
     }
@@ -84,46 +74,81 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
   await send({ type: 'ready', report: gpu.report });
 }
 
-/** Returns a function that reads the next `length` bytes from the pipe for payloads. */
-function payloadReceiver(): (length: number) => Promise<Uint8Array> {
-  const expected: { readonly bytes: Uint8Array; filled: number; readonly resolve: (bytes: Uint8Array) => void }[] = [];
-  const pipe = new Socket({ fd: PAYLOAD_FD, writable: false }).pause().on('error', killSelf);
-  pipe.on('data', (chunk: Buffer) => {
-    let at = 0;
-    for (let [next] = expected; next !== undefined && at < chunk.length; [next] = expected) {
-      const copied = chunk.copy(next.bytes, next.filled, at);
-      at += copied;
-      next.filled += copied;
-      if (next.filled === next.bytes.length) expected.shift()?.resolve(next.bytes);
-    }
-    chunk.fill(0, 0, at);
-    // A payload can arrive before its call.
-    if (expected.length === 0) pipe.pause().unshift(chunk.subarray(at));
-  });
-  return async (length) => {
-    const bytes = new Uint8Array(length);
-    if (length === 0) return bytes;
-    pipe.resume();
-    return await new Promise((resolve) => expected.push({ bytes, filled: 0, resolve }));
+/** Returns a function that runs its arguments one at a time, in order. */
+function inTurn(): <T>(work: () => Promise<T>) => Promise<T> {
+  let last: Promise<unknown> = Promise.resolve();
+  return (work) => {
+    const result = last.then(work);
+    last = result.catch(() => undefined);
+    return result;
   };
 }
 
-async function runCall(handlers: Loaders, { id, kind, args }: CallMessage, context: CallContext): Promise<void> {
-  const { gpu, signal, payload } = context;
-  const finished = new AbortController();
-  void sendHeartbeats(gpu, finished.signal);
-  try {
-    const load = handlers[kind];
-    if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
-    const handler = await load();
-    signal.throwIfAborted();
-    const result = await gpu.operation(() => handler(args, context));
-    await send({ type: 'done', id, result });
-  } catch (thrown) {
-    await send({ type: 'failed', id, error: packError(thrown) });
-  } finally {
-    payload.fill(0);
-    finished.abort();
+/** Takes calls through three stages, each of which holds one call at a time: receiving, submitting and responding. */
+class CallPipeline {
+  readonly #gpu: Gpu;
+  readonly #loaders: Loaders;
+  readonly #pool: StagingPool;
+  readonly #unfinished = new Map<number, AbortController>();
+  readonly #receive = inTurn();
+  readonly #submit = inTurn();
+  readonly #respond = inTurn();
+  #idle = new AbortController();
+
+  constructor(gpu: Gpu, loaders: Loaders) {
+    this.#gpu = gpu;
+    this.#loaders = loaders;
+    this.#pool = new StagingPool(gpu.device, wipeInBackground);
+  }
+
+  async serve({ id, kind, args, payloadBytes }: CallMessage): Promise<void> {
+    const gpu = this.#gpu;
+    const stop = new AbortController();
+    if (this.#unfinished.size === 0) {
+      this.#idle = new AbortController();
+      void sendHeartbeats(gpu, this.#idle.signal);
+    }
+    this.#unfinished.set(id, stop);
+    let payload: Payload | undefined;
+    let outcome: unknown;
+    const received = this.#receive(async () => {
+      if (payloadBytes > 0) payload = await receivePayload(this.#pool, payloadBytes, killSelf);
+    });
+    const submitted = this.#submit(async () => {
+      await received;
+      const load = this.#loaders[kind];
+      if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
+      const handler = await load();
+      stop.signal.throwIfAborted();
+      await gpu.operation(async () => {
+        outcome = await handler(args, { gpu, signal: stop.signal, payload });
+      });
+    });
+    const finish = async (): Promise<unknown> => (typeof outcome === 'function' ? await outcome() : outcome);
+    const finished = submitted.then(finish, finish);
+    const ended = Promise.allSettled([finished]);
+    await this.#respond(async () => {
+      await ended;
+      if (payload !== undefined) this.#pool.release(payload.buffer, payload.bytes);
+      try {
+        await submitted;
+        await send({ type: 'done', id, result: await finished });
+      } catch (thrown) {
+        await send({ type: 'failed', id, error: packError(thrown) });
+      }
+      this.#unfinished.delete(id);
+      if (this.#unfinished.size === 0) this.#idle.abort();
+    });
+  }
+
+  abort(id: number): void {
+    this.#unfinished.get(id)?.abort();
+  }
+
+  /** Aborts all calls, and resolves when they have ended and their payloads are wiped. */
+  async close(): Promise<void> {
+    for (const stop of this.#unfinished.values()) stop.abort();
+    await this.#respond(() => this.#pool.clear());
   }
 }
 

@@ -12,7 +12,8 @@ import { ZkraftError } from '../../../../common/core/index.ts';
 import { sourceMapFlags, unpackError } from '../../../threads/stacks.ts';
 import { COMPILE_MS_MAX, compileTimeoutError } from '../device/compile-deadline.ts';
 import type { AdapterReport } from '../device/index.ts';
-import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProcess } from './protocol.ts';
+import { LANE_FDS, LaneWriter } from './payloads.ts';
+import type { FromGpuProcess, GpuProcessOptions, ToGpuProcess } from './protocol.ts';
 
 /** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
 const START_MS_MAX = 60_000;
@@ -39,7 +40,8 @@ export interface SupervisedOptions {
 export class SupervisedProcess {
   readonly exited: Promise<void>;
   readonly #child: ChildProcess;
-  readonly #payloads: Socket | undefined;
+  readonly #sockets: readonly Socket[];
+  readonly #lanes: readonly LaneWriter[];
   readonly #options: SupervisedOptions;
   readonly #stderr: StderrFilter;
   #watchdog: NodeJS.Timeout | undefined;
@@ -63,12 +65,15 @@ export class SupervisedProcess {
     });
     this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
       execArgv: sourceMapFlags(),
-      stdio: ['ignore', 'ignore', 'pipe', 'ipc', 'pipe'],
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc', ...LANE_FDS.map(() => 'pipe' as const)],
+      // With fewer threads than lanes, each process could wait on a different lane.
+      env: { ...process.env, UV_THREADPOOL_SIZE: '4' },
       serialization: 'advanced',
     });
     this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => this.#stderr.write(text));
-    // The 'close' event reports why the pipe broke. There is no pipe if the process could not be started.
-    this.#payloads = (this.#child.stdio?.[PAYLOAD_FD] as Socket | undefined)?.on('error', () => undefined);
+    // There are no sockets if the process could not be started.
+    this.#sockets = (this.#child.stdio?.slice(LANE_FDS[0]).filter(Boolean) ?? []) as Socket[];
+    this.#lanes = this.#sockets.map((socket, lane) => new LaneWriter(socket, lane));
     this.#child.on('message', (message: FromGpuProcess) => this.#onMessage(message));
     // This event covers spawn and IPC failures. The 'close' event reports an exit.
     this.#child.on('error', (cause) => this.#end(crashed(`spawn or IPC error: ${cause.message}`)));
@@ -99,17 +104,22 @@ export class SupervisedProcess {
 
   /**
    * Sends a message, or drops it if the process has ended or disconnected. Throws if the message cannot be serialized.
+   * The process discards the payload unless `isIntact` still returns true after the payload has been written.
    */
-  send(message: ToGpuProcess, payload?: Uint8Array): void {
+  send(message: ToGpuProcess, payload?: Uint8Array, isIntact = (): boolean => true): void {
     if (this.#hasEnded || !this.#child.connected) return;
     this.#child.send(message, () => undefined);
-    if (payload !== undefined) this.#payloads?.write(payload);
+    if (!payload?.length) return;
+    // An exiting process waits for its thread pool, in which a write blocks for as long as a hung child lives.
+    const kill = (): boolean => this.#child.kill('SIGKILL');
+    process.on('exit', kill);
+    void Promise.all(this.#lanes.map((lane) => lane.write(payload, isIntact))).then(() => process.off('exit', kill));
   }
 
   /** Marks the process as busy or idle. A busy process must send heartbeats and prevents the parent from exiting. */
   setBusy(isBusy: boolean): void {
     const { stderr, channel } = this.#child;
-    for (const handle of [this.#child, channel, this.#payloads, stderr as Partial<NodeJS.RefCounted> | null]) {
+    for (const handle of [this.#child, channel, ...this.#sockets, stderr as Partial<NodeJS.RefCounted> | null]) {
       if (isBusy) handle?.ref?.();
       else handle?.unref?.();
     }
@@ -196,6 +206,8 @@ export class SupervisedProcess {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     clearInterval(this.#watchdog);
+    // This fails the blocked writes even if a driver delays the exit.
+    for (const socket of this.#sockets) socket.end();
     this.#options.onEnd(reason);
   }
 }
