@@ -47,8 +47,8 @@ export function createProver(config: ProverConfig = {}): Promise<Prover> {
 export async function createProverOn(start: typeof startThreads, config: ProverConfig): Promise<Prover> {
   const { threads: count = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = DEFAULT_CIRCUITS_MAX } = config;
   checkThreads(count);
-  const { tableBytesMax = 0, memoryBytesMax = defaultMemoryBytes() } = config;
-  for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax })) {
+  const { tableBytesMax = 0, memoryBytesMax = defaultMemoryBytes(), gpuMemoryBytesMax = 0 } = config;
+  for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax, gpuMemoryBytesMax })) {
     if (!Number.isInteger(value) || value < 0) {
       throw new ZkraftError('config_invalid', `${field} is ${value}; it must be a non-negative integer`, { field });
     }
