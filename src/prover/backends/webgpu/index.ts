@@ -1,8 +1,4 @@
-/** Exports GPU primitives for benchmarks. Importing this module loads neither Dawn (WebGPU) nor a GPU driver. */
-export { openDawn, substituteWarning } from './device/adapter.ts';
-export { wordsOf } from './device/elements.ts';
-export { type Gpu, productsPerSubmission, productsShader, runBounded, type Tuning, tune } from './device/index.ts';
+/** Exports the GPU's process for benchmarks. Importing this module loads neither Dawn (WebGPU) nor a GPU driver. */
+export { substituteWarning } from './device/adapter.ts';
 export { GpuHost } from './host/index.ts';
-export { GpuMsm } from './msm/gpu-msm.ts';
-export { Transforms } from './quotient/transforms.ts';
-export { GpuTreeHasher } from './tree/tree-hasher.ts';
+export { FORM_NAMES } from './wgsl/index.ts';

@@ -47,8 +47,10 @@ async function load(): Promise<typeof import('webgpu')> {
  * Opens a device with Dawn's `options`, such as `backend=vulkan` or `adapter=<name>`. With `backend=null`, Dawn validates
  * shaders without running them. Rejects with `backend_unavailable` if there is no adapter or no `webgpu` package.
  */
-export async function openDawn(options: readonly string[] = []): Promise<Gpu> {
-  const gpu = await Gpu.open(await startDawn(options)).catch(async (error: unknown) => {
+export async function openDawn(options: readonly string[] = [], isProfiled = false): Promise<Gpu> {
+  // By default, Dawn rounds timestamps more coarsely than most dispatches last.
+  const dawn = await startDawn(isProfiled ? [...options, 'disable-dawn-features=timestamp_quantization'] : options);
+  const gpu = await Gpu.open(dawn, { isProfiled }).catch(async (error: unknown) => {
     if (error instanceof ZkraftError) throw noGpuError(await findFacts());
     const [reason] = messageOf(error).split('\n');
     const remedy = 'check that the card has free memory, update its driver, or use --backend wasm';

@@ -2,14 +2,16 @@
  * A thin wrapper around a WebGPU device: buffers, compiled kernels and dispatches.
  *
  * A driver fault can kill the process, so production code opens a device only in the child process (../host). Submitted
- * work cannot be cancelled, so callers must keep each `run` below about 200 ms.
+ * work cannot be cancelled, so callers must keep each submission short: see `submitBounded`.
  */
 import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
 import type { Shader } from '../wgsl/index.ts';
+import { Timestamps } from './timestamps.ts';
 
 /** WebGPU's limit on workgroups per dimension. Larger dispatches use a second dimension. */
 const WORKGROUPS_MAX = 65_535;
-const NUMBERS_BYTES = 64;
+/** Room for the `numbers` of one dispatch, which is also the alignment of a binding. */
+const NUMBERS_BYTES = 256;
 /** Size of a buffer that is bound but not used. It must hold one element of any array that a shader declares. */
 const PLACEHOLDER_BYTES = 256;
 /** WebGPU's kinds of error, causes first: each use of a buffer that found no memory is a validation error. */
@@ -64,13 +66,24 @@ function reportOf({ info, limits, features }: GPUAdapter): AdapterReport {
 export interface Dispatch {
   readonly kernel: Kernel;
   /** Storage buffers, in the order in which the shader declares them. */
-  readonly buffers: readonly (GPUBuffer | GPUBufferBinding)[];
-  readonly numbers?: readonly number[];
-  /**
-   * Number of shader invocations. The number is rounded up to whole workgroups, so the shader must do nothing in the
-   * extra invocations.
-   */
-  readonly threads: number;
+  readonly buffers: readonly GPUBuffer[];
+  /** The uniforms, beginning with the first thread and the end of the threads. */
+  readonly numbers: readonly [first: number, end: number, ...number[]];
+}
+
+/** Overwrites the first `bytes` of a buffer with those of another from offset `at`, or else with zeros. */
+export interface Overwrite {
+  readonly target: GPUBuffer;
+  readonly bytes: number;
+  readonly source?: { readonly buffer: GPUBuffer; readonly at: number };
+}
+
+export type Command = Dispatch | Overwrite;
+
+interface OpenOptions {
+  readonly advice?: string;
+  /** Whether to time each dispatch, if the adapter can. */
+  readonly isProfiled?: boolean | undefined;
 }
 
 export class Gpu {
@@ -83,18 +96,20 @@ export class Gpu {
    * that a message can leave before the driver blocks the thread.
    */
   onCompiling: ((shader: string | undefined) => Promise<void> | void) | undefined;
-  /** Receives the GPU's time in milliseconds, by shader. */
+  /** Receives the GPU's time for each submission, by shader, if the device was opened for profiling. */
   onProfile: ((shaderMs: Readonly<Record<string, number>>) => void) | undefined;
+  /** The speed by which submissions are sized. The default is that of a software adapter on two cores. */
+  productsPerSecond = 25_000_000;
   readonly #kernels = new Map<string, Promise<Kernel>>();
   #lastCompilation: Promise<unknown> = Promise.resolve();
   /** The buffers that the innermost running `operation` has created. */
   #created: GPUBuffer[] | undefined;
-  /** Number of unfinished calls of `run`, and the time at which it last rose from 0. */
-  #runs = 0;
-  #busySinceMs = 0;
+  /** The completion of each submission that the GPU has not finished. */
+  readonly #unfinished: Promise<void>[] = [];
+  #progressAtMs = 0;
 
   /** Opens a device of Dawn or of `navigator.gpu`. Rejects with `backend_unavailable` and `advice` if there is no adapter. */
-  static async open(gpu: GPU, advice?: string): Promise<Gpu> {
+  static async open(gpu: GPU, { advice, isProfiled }: OpenOptions = {}): Promise<Gpu> {
     const adapter =
       (await gpu.requestAdapter({ powerPreference: 'high-performance' })) ??
       (await gpu.requestAdapter({ featureLevel: 'compatibility' }));
@@ -104,6 +119,7 @@ export class Gpu {
     const { maxStorageBufferBindingSize, maxBufferSize, maxStorageBuffersPerShaderStage } = adapter.limits;
     const device = await adapter.requestDevice({
       requiredLimits: { maxStorageBufferBindingSize, maxBufferSize, maxStorageBuffersPerShaderStage },
+      requiredFeatures: isProfiled && adapter.features.has('timestamp-query') ? ['timestamp-query'] : [],
     });
     return new Gpu(device, reportOf(adapter));
   }
@@ -115,24 +131,19 @@ export class Gpu {
     this.#openErrorScopes();
   }
 
-  /** Time for which the GPU has had dispatches to run without a break. 0 if it has none. */
+  /** Time for which the GPU has been running its current submission. 0 if it has none. */
   get busyMs(): number {
-    return this.#runs === 0 ? 0 : performance.now() - this.#busySinceMs;
-  }
-
-  /** Whether further dispatches wait behind the running ones. */
-  get hasQueuedRun(): boolean {
-    return this.#runs > 1;
+    return this.#unfinished.length === 0 ? 0 : performance.now() - this.#progressAtMs;
   }
 
   /**
-   * Runs work that succeeds or fails as a whole, such as a call or the loading of a key. Rejects if the work throws or
-   * causes a WebGPU error, and then destroys the buffers that it created. No error is left for the next operation.
+   * Runs work that succeeds or fails as a whole, such as a call or the loading of a key. Rejects if the work causes a
+   * WebGPU error or throws, and then calls `cleanUp` and destroys the buffers that it created. No error is left.
    *
    * Operations may be nested, but must not overlap otherwise. The buffers of an inner one that succeeded outlive a
    * failure of the outer one.
    */
-  async operation<T>(work: () => Promise<T>): Promise<T> {
+  async operation<T>(work: () => Promise<T>, cleanUp?: () => void): Promise<T> {
     const outer = this.#created;
     const created: GPUBuffer[] = [];
     this.#created = created;
@@ -143,9 +154,11 @@ export class Gpu {
     } catch (error) {
       // If one of several shaders has failed, the others are still being compiled.
       await this.#lastCompilation;
+      const cause = await this.#checkErrors().then(() => error, (reported: unknown) => reported);
+      cleanUp?.();
       for (const buffer of created) buffer.destroy();
       await this.#checkErrors().catch(() => undefined);
-      throw error;
+      throw error instanceof GpuMemoryError ? error : cause;
     } finally {
       this.#created = outer;
     }
@@ -171,7 +184,7 @@ export class Gpu {
     try {
       const kernel = await Kernel.compile(this.device, shader);
       // Some drivers, such as lavapipe, generate the code at the first dispatch. With all numbers 0, it has no work.
-      await this.run([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
+      await this.run([{ kernel, buffers, numbers: [0, 0] }]);
       return kernel;
     } catch (cause) {
       if (cause instanceof GpuMemoryError) {
@@ -191,10 +204,10 @@ export class Gpu {
 
   /**
    * Creates a buffer that holds the given data, or a zeroed buffer of the given size in bytes (a multiple of 4). The
-   * caller must destroy the buffer. If memory is short, the next `run` or `read`, or the `operation`, rejects with a
+   * caller must destroy the buffer. If memory is short, the next `run`, or the `operation`, rejects with a
    * `GpuMemoryError`.
    */
-  buffer(content: number | Uint8Array): GPUBuffer {
+  buffer(content: number | Uint8Array | Uint32Array): GPUBuffer {
     const size = typeof content === 'number' ? content : content.byteLength;
     const buffer = this.device.createBuffer({
       size,
@@ -205,8 +218,8 @@ export class Gpu {
     return buffer;
   }
 
-  write(buffer: GPUBuffer, content: Uint8Array): void {
-    this.device.queue.writeBuffer(buffer, 0, content as Uint8Array<ArrayBuffer>);
+  write(buffer: GPUBuffer, content: Uint8Array | Uint32Array, at = 0): void {
+    this.device.queue.writeBuffer(buffer, at, content as Uint8Array<ArrayBuffer>);
   }
 
   /** Overwrites buffers with zeros. Call this before destroying any buffer that holds witness-dependent data. */
@@ -219,73 +232,79 @@ export class Gpu {
     }
   }
 
-  /** Runs dispatches in order as one submission, and resolves when the GPU has completed them. */
-  async run(dispatches: readonly Dispatch[]): Promise<void> {
-    const encoder = this.device.createCommandEncoder();
-    const pass = encoder.beginComputePass();
-    const uniforms: GPUBuffer[] = [];
-    for (const { kernel, buffers, numbers, threads } of dispatches) {
-      const bound: GPUBindingResource[] = buffers.map((b) => ('buffer' in b ? b : { buffer: b }));
-      if (numbers !== undefined) {
-        const uniform = this.#uniform(numbers);
-        uniforms.push(uniform);
-        bound.push({ buffer: uniform });
+  /** Submits commands, which run in order, and resolves when the GPU has completed them. Reports no error. */
+  submit(commands: readonly Command[]): Promise<void> {
+    const { device } = this;
+    const numbers = new Uint32Array((commands.length * NUMBERS_BYTES) / 4);
+    const usage = GPUBufferUsage.UNIFORM | GPUBufferUsage.COPY_DST;
+    const uniforms = device.createBuffer({ size: numbers.byteLength, usage });
+    const encoder = device.createCommandEncoder();
+    const timestamps = device.features.has('timestamp-query') ? new Timestamps(device, encoder, commands.length) : undefined;
+    let pass: GPUComputePassEncoder | undefined;
+    for (const [i, command] of commands.entries()) {
+      if (timestamps || 'target' in command) {
+        pass?.end();
+        pass = undefined;
       }
-      pass.setPipeline(kernel.pipeline);
-      pass.setBindGroup(0, kernel.bind(bound));
-      const workgroups = Math.ceil(threads / kernel.workgroupSize);
-      const rows = Math.ceil(workgroups / WORKGROUPS_MAX);
-      pass.dispatchWorkgroups(Math.ceil(workgroups / rows), rows);
+      if ('kernel' in command) {
+        const { kernel, buffers } = command;
+        const [first, end] = command.numbers;
+        numbers.set(command.numbers, (i * NUMBERS_BYTES) / 4);
+        pass ??= encoder.beginComputePass(timestamps?.ofPass(kernel.name));
+        pass.setPipeline(kernel.pipeline);
+        pass.setBindGroup(0, kernel.bind(buffers, { buffer: uniforms, offset: i * NUMBERS_BYTES, size: NUMBERS_BYTES }));
+        const workgroups = Math.max(1, Math.ceil((end - first) / kernel.workgroupSize));
+        const rows = Math.ceil(workgroups / WORKGROUPS_MAX);
+        pass.dispatchWorkgroups(Math.ceil(workgroups / rows), rows);
+      } else if (command.source) {
+        encoder.copyBufferToBuffer(command.source.buffer, command.source.at, command.target, 0, command.bytes);
+      } else encoder.clearBuffer(command.target, 0, command.bytes);
     }
-    pass.end();
-    this.device.queue.submit([encoder.finish()]);
-    for (const uniform of uniforms) uniform.destroy();
-    if (this.#runs === 0) this.#busySinceMs = performance.now();
-    this.#runs += 1;
-    try {
-      await this.#completed(this.device.queue.onSubmittedWorkDone());
-    } finally {
-      this.#runs -= 1;
-    }
+    pass?.end();
+    const readTimes = timestamps?.end();
+    this.write(uniforms, numbers);
+    device.queue.submit([encoder.finish()]);
+    uniforms.destroy();
+    readTimes?.().then(this.onProfile, () => undefined);
+    if (this.#unfinished.length === 0) this.#progressAtMs = performance.now();
+    const finish = (): void => {
+      this.#unfinished.shift();
+      this.#progressAtMs = performance.now();
+    };
+    const finished = device.queue.onSubmittedWorkDone().then(finish, finish);
+    this.#unfinished.push(finished);
+    return finished;
   }
 
-  async read(buffer: GPUBuffer, at = 0, bytes = buffer.size - at): Promise<Uint8Array> {
+  /** Resolves when at most one submission is unfinished, so that the next one keeps the GPU busy and delays nothing else. */
+  async hasRoom(): Promise<void> {
+    await this.#unfinished.at(-2);
+  }
+
+  /** Like `submit`, but rejects if there has been a WebGPU error. */
+  async run(commands: readonly Command[]): Promise<void> {
+    await this.submit(commands);
+    await this.#checkErrors();
+  }
+
+  /** Returns the start of a buffer as the work that has been submitted so far leaves it. */
+  async read(buffer: GPUBuffer, bytes = buffer.size): Promise<Uint8Array> {
     const copy = this.device.createBuffer({ size: bytes, usage: GPUBufferUsage.MAP_READ | GPUBufferUsage.COPY_DST });
     const encoder = this.device.createCommandEncoder();
-    encoder.copyBufferToBuffer(buffer, at, copy, 0, bytes);
+    encoder.copyBufferToBuffer(buffer, 0, copy, 0, bytes);
     this.device.queue.submit([encoder.finish()]);
-    try {
-      await this.#completed(copy.mapAsync(GPUMapMode.READ));
-      return new Uint8Array(copy.getMappedRange().slice(0));
-    } finally {
-      copy.unmap();
-      this.wipe([copy]);
-      copy.destroy();
-    }
+    await copy.mapAsync(GPUMapMode.READ);
+    const content = new Uint8Array(copy.getMappedRange().slice(0));
+    copy.unmap();
+    this.wipe([copy]);
+    copy.destroy();
+    return content;
   }
 
   /** Destroys the device. Work that was already submitted still runs to completion. */
   async close(): Promise<void> {
     this.device.destroy();
     await this.lost;
-  }
-
-  #uniform(numbers: readonly number[]): GPUBuffer {
-    const uniform = this.device.createBuffer({
-      size: NUMBERS_BYTES,
-      usage: GPUBufferUsage.UNIFORM,
-      mappedAtCreation: true,
-    });
-    new Uint32Array(uniform.getMappedRange()).set(numbers);
-    uniform.unmap();
-    return uniform;
-  }
-
-  /** Waits for `work`. Rejects with a WebGPU error that preceded it, in preference to its own. */
-  async #completed(work: Promise<unknown>): Promise<void> {
-    for (const outcome of await Promise.allSettled([this.#checkErrors(), work])) {
-      if (outcome.status === 'rejected') throw outcome.reason;
-    }
   }
 
   #openErrorScopes(): void {
@@ -305,6 +324,7 @@ export class Gpu {
 
 /** A shader entry point compiled for one device, with its bind group layout. */
 export class Kernel {
+  readonly name: string;
   readonly pipeline: GPUComputePipeline;
   readonly workgroupSize: number;
   readonly #device: GPUDevice;
@@ -320,7 +340,7 @@ export class Kernel {
       ...shader.buffers.map(({ writable }): GPUBufferBindingLayout => {
         return { type: writable ? 'storage' : 'read-only-storage' };
       }),
-      ...(shader.numbers.length > 0 ? [{ type: 'uniform' } as const] : []),
+      { type: 'uniform' } as const,
     ];
     const layout = device.createBindGroupLayout({
       entries: entries.map((buffer, binding) => ({ binding, visibility: GPUShaderStage.COMPUTE, buffer })),
@@ -329,22 +349,19 @@ export class Kernel {
       layout: device.createPipelineLayout({ bindGroupLayouts: [layout] }),
       compute: { module, entryPoint: 'main' },
     });
-    return new Kernel(device, pipeline, layout, workgroupSizeOf(shader));
+    return new Kernel(device, pipeline, layout, shader);
   }
 
-  private constructor(
-    device: GPUDevice,
-    pipeline: GPUComputePipeline,
-    layout: GPUBindGroupLayout,
-    workgroupSize: number,
-  ) {
-    this.#device = device;
+  private constructor(device: GPUDevice, pipeline: GPUComputePipeline, layout: GPUBindGroupLayout, shader: Shader) {
+    this.name = shader.name;
     this.pipeline = pipeline;
+    this.workgroupSize = workgroupSizeOf(shader);
+    this.#device = device;
     this.#layout = layout;
-    this.workgroupSize = workgroupSize;
   }
 
-  bind(resources: readonly GPUBindingResource[]): GPUBindGroup {
+  bind(buffers: readonly GPUBuffer[], numbers: GPUBufferBinding): GPUBindGroup {
+    const resources = [...buffers.map((buffer) => ({ buffer })), numbers];
     return this.#device.createBindGroup({
       layout: this.#layout,
       entries: resources.map((resource, binding) => ({ binding, resource })),

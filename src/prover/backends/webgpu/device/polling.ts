@@ -7,12 +7,9 @@
 import { setImmediate, setTimeout } from 'node:timers';
 import type { Gpu } from './gpu.ts';
 
-/**
- * A sleep lasts this part of the time for which the GPU has been busy, so long work is polled less often. Waking late
- * costs little while the GPU has another submission to go on with.
- */
-const SLEEP_SHARE = { lastRun: 1 / 32, queuedRun: 1 / 4 };
-const SLEEP_MS_MIN = 2;
+/** A sleep lasts this part of the time for which a submission has been running, so long work is polled less often. */
+const SLEEP_SHARE = 1 / 16;
+const SLEEP_MS_MIN = 1;
 const SLEEP_MS_MAX = 16;
 /**
  * Number of polls between two sleeps. The further polls answer at once what needs no work from the GPU, such as the check
@@ -26,8 +23,7 @@ export function sleepBetweenPolls(gpu: Gpu): void {
   const schedule = (poll: (...args: unknown[]) => void, ...args: unknown[]): unknown => {
     polls += 1;
     if (polls % POLLS_PER_WAKE !== 0) return setImmediate(poll, ...args);
-    const share = gpu.hasQueuedRun ? SLEEP_SHARE.queuedRun : SLEEP_SHARE.lastRun;
-    const sleepMs = Math.min(SLEEP_MS_MAX, Math.max(SLEEP_MS_MIN, Math.floor(share * gpu.busyMs)));
+    const sleepMs = Math.min(SLEEP_MS_MAX, Math.max(SLEEP_MS_MIN, Math.floor(SLEEP_SHARE * gpu.busyMs)));
     return setTimeout(poll, sleepMs, ...args);
   };
   Object.assign(globalThis, { setImmediate: schedule });

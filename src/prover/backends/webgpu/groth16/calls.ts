@@ -1,37 +1,66 @@
-/** Handlers for the `has-key`, `load-key` and `msm` calls. They run in the GPU process. */
+/** The handlers of the calls that need the shaders. They run in the GPU process. */
 import '../../../node/disk-files.ts';
-import { readRange } from '../../../formats/index.ts';
-import { type Gpu, tune } from '../device/index.ts';
-import type { CallHandler, GpuCalls } from '../host/protocol.ts';
-import { ResidentKeys } from './resident-key.ts';
+import { join } from 'node:path';
+import { sha256Hex, makeDirectory, replaceFile, tryReadFile, VERSION } from '../../../../common/node/index.ts';
+import { openZkey } from '../../../formats/index.ts';
+import type { Gpu } from '../device/index.ts';
+import type { CallHandler, GpuCalls, GpuProcessOptions } from '../host/protocol.ts';
+import { FORMS } from '../wgsl/index.ts';
+import { checkForm } from './known-answers.ts';
+import { ResidentKeys } from './resident-keys.ts';
+import { type Tuning, tune } from './tuning.ts';
 
-const keysOf = new WeakMap<Gpu, ResidentKeys>();
+type ShaderCalls = { readonly [K in Exclude<keyof GpuCalls, 'report' | 'adapters'>]: CallHandler<GpuCalls[K]> };
 
-async function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
-  const known = keysOf.get(gpu) ?? new ResidentKeys(gpu, await tune(gpu));
-  keysOf.set(gpu, known);
-  return known;
+/** Like `tune`, but remembers the choice in `cacheDir` for this adapter, its driver and this version of the shaders. */
+async function tuneOnce(gpu: Gpu, { form, cacheDir }: GpuProcessOptions): Promise<Tuning> {
+  // The parent turns this process's standard error into warnings.
+  const onRejected = (reason: string): void => void process.stderr.write(`${reason}\n`);
+  if (cacheDir === undefined || form !== undefined || gpu.report.software) return await tune(gpu, { form, onRejected });
+  const path = join(cacheDir, `gpu-${sha256Hex(JSON.stringify([VERSION, gpu.report])).slice(0, 16)}`);
+  const [name = '', rate] = tryReadFile(path)?.split(' ') ?? [];
+  const isKnown = Object.hasOwn(FORMS, name) && Number(rate) > 0;
+  const remembered = isKnown ? { form: name as Tuning['form'], productsPerSecond: Number(rate) } : undefined;
+  const tuning = await tune(gpu, { remembered, onRejected });
+  // Without the file, the next start only takes longer.
+  if (tuning !== remembered)
+    await makeDirectory(cacheDir, 0o700)
+      .then(() => replaceFile(path, `${tuning.form} ${tuning.productsPerSecond}`))
+      .catch(() => undefined);
+  return tuning;
 }
 
-export const hasKey: CallHandler<GpuCalls['has-key']> = async ({ digest }, { gpu }) =>
-  (await residentKeys(gpu)).get(digest) !== undefined;
-
-export const loadKey: CallHandler<GpuCalls['load-key']> = async ({ digest, zkey }, { gpu }) => {
-  await (await residentKeys(gpu)).load(digest, readRange(zkey));
-};
-
-export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest }, { gpu, payload, signal }) => {
-  const keys = await residentKeys(gpu);
-  const before = process.cpuUsage();
-  if (payload === undefined) return null;
-  const copy = gpu.buffer(payload.bytes);
-  const encoder = gpu.device.createCommandEncoder();
-  encoder.copyBufferToBuffer(payload.buffer, 0, copy, 0, payload.bytes);
-  gpu.device.queue.submit([encoder.finish()]);
-  const witnesses = await gpu.read(copy).finally(() => gpu.wipe([copy]));
-  copy.destroy();
-  const msms = await keys.computeMsms(digest, witnesses, signal).finally(() => witnesses.fill(0));
-  if (msms === undefined) return null;
-  const { user, system } = process.cpuUsage(before);
-  return { ...msms, cpuMs: (user + system) / 1_000 };
-};
+export function shaderCalls(options: GpuProcessOptions): ShaderCalls {
+  let keys: ResidentKeys | undefined;
+  let tuning: Tuning | undefined;
+  const tuned = async (gpu: Gpu): Promise<Tuning> => {
+    tuning ??= await tuneOnce(gpu, options);
+    return tuning;
+  };
+  return {
+    tune: async (_, { gpu }) => {
+      const chosen = await tuned(gpu);
+      return { ...chosen, limbBits: FORMS[chosen.form].limbs.bits };
+    },
+    check: ({ form, productsPerSecond }, { gpu, signal }) => {
+      gpu.productsPerSecond = productsPerSecond ?? gpu.productsPerSecond;
+      return checkForm(gpu, form, false, signal);
+    },
+    'has-key': async ({ digest }) => keys?.has(digest) === true,
+    async 'load-key'({ digest, zkey }, { gpu }) {
+      keys ??= new ResidentKeys(gpu, FORMS[(await tuned(gpu)).form], options.memoryBytesMax);
+      await keys.load(digest, openZkey(zkey));
+      return undefined;
+    },
+    async msm({ digest, chains }, { payload, signal }) {
+      const before = process.cpuUsage();
+      const read = payload && (await keys?.submit(digest, { buffer: payload.buffer, chains }, signal));
+      if (read === undefined) return null;
+      return async () => {
+        const msms = await read();
+        const { user, system } = process.cpuUsage(before);
+        return { msms, cpuMs: (user + system) / 1_000 };
+      };
+    },
+  };
+}

@@ -1,10 +1,10 @@
 /** GPU diagnostics for `zkraft info --gpu-test`. */
-import { ZkraftError } from '../../../../common/core/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.
 import { explainFailedOpen, isAdapterIndex } from '../device/adapter.ts';
-import type { AdapterReport, Tuning } from '../device/index.ts';
+import type { AdapterReport } from '../device/index.ts';
 import { GpuHost, type GpuHostOptions } from './gpu-host.ts';
+import type { GpuCalls } from './protocol.ts';
 
 export interface GpuSurvey {
   /** The adapters in the order of their indices. */
@@ -12,8 +12,8 @@ export interface GpuSurvey {
   readonly chosen: AdapterReport;
   /** Human-readable reason for selecting this adapter. */
   readonly chosenBecause: string;
-  /** Measured throughput of the selected adapter. */
-  readonly tuning: Tuning;
+  /** The form that the selected adapter uses, and its speed. */
+  readonly tuning: GpuCalls['tune']['result'];
 }
 
 export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarning' | 'onStep'> {
@@ -36,29 +36,13 @@ export async function surveyGpus({ adapter, signal, onWarning, onStep }: SurveyO
 }
 
 /**
- * Compares the GPU's field arithmetic, MSMs and NTTs with the CPU's, and returns the number of results. The MSMs and NTTs
- * use the limb size of `tuning`. Rejects with `self_check_failed` if a result is incorrect.
+ * Compares the GPU's field arithmetic, MSMs and NTTs with the CPU's, and returns the number of results. They
+ * use the form of `tuning`. Rejects with `self_check_failed` if a result is incorrect.
  */
-export async function checkGpu(tuning: Tuning, { signal, ...options }: SurveyOptions = {}): Promise<number> {
+export async function checkGpu(tuning: GpuSurvey['tuning'], { signal, ...options }: SurveyOptions = {}): Promise<number> {
   await using host = new GpuHost({ ...options, onFailure });
-  const checks = {
-    'field arithmetic': () => host.run('check-fields', null, { signal }),
-    'the MSM in G1': () => host.run('check-msm', { ...tuning, group: 'g1' }, { signal }),
-    'the MSM in G2': () => host.run('check-msm', { ...tuning, group: 'g2' }, { signal }),
-    'the NTT': () => host.run('check-ntt', tuning, { signal }),
-  };
-  let results = 0;
-  for (const [name, check] of Object.entries(checks)) {
-    options.onStep?.(`testing ${name}`);
-    const { checked, failures } = await check();
-    if (failures.length > 0) {
-      const problem = `the GPU (${host.device}) computed incorrect results in ${name}: ${failures.join(', ')}`;
-      const remedy = 'update its driver and repeat the test, or prove on the CPU with --backend wasm';
-      throw new ZkraftError('self_check_failed', problem, { remedy });
-    }
-    results += checked;
-  }
-  return results;
+  options.onStep?.('testing the arithmetic');
+  return await host.run('check', tuning, { signal });
 }
 
 function selectionReason(found: number, adapter: string | undefined): string {

@@ -1,275 +1,233 @@
-/** Batched fixed-base multi-scalar multiplication (MSM) on the GPU. */
-
-import { readInteger, viewOf } from '../../../../common/core/index.ts';
-import { type Affine, type Curve, Fq, type Fq2Element, G1, G2, type Jacobian } from '../../../bn254/index.ts';
-import { g1ToMontgomery, g2ToMontgomery } from '../../../formats/index.ts';
-import { type Gpu, productsPerSubmission, runBounded } from '../device/index.ts';
-import type { GroupName } from '../wgsl/curve.ts';
-import type { LimbBits } from '../wgsl/index.ts';
-import { compileMsmKernels, type MsmKernels, MsmScratch, msmDispatches } from './dispatches.ts';
-import { affineBytes, planTable, pointBytes, pointsMax, type TablePlan, workBytes } from './plan.ts';
-import { buildMultiples } from './table.ts';
+/**
+ * Batched fixed-base multi-scalar multiplication (MSM) on the GPU. For each table of precomputed points, the steps sort the
+ * scalars' digits by bucket, add the points to the buckets, and compute the weighted sum of the buckets.
+ */
+import {
+  type Gpu,
+  type Kernel,
+  largestOf,
+  type ScratchBuffers,
+  type ScratchSizes,
+  type Step,
+  type Work,
+  wipesOf,
+} from '../device/index.ts';
+import { COORDINATE_PRODUCTS, type GroupName, PRODUCTS } from '../wgsl/curve.ts';
+import { digitsShader, SCAN_THREADS, scanShader } from '../wgsl/digits.ts';
+import type { Form } from '../wgsl/index.ts';
+import { accumulateShader, COMBINE, combineShader, MERGE_FAN_IN } from '../wgsl/msm.ts';
+import { ENTRY_BYTES, planTable, pointBytes, pointsMax, SLICE_MAX, type TablePlan } from './plan.ts';
+import { planReduction, type Task } from './reduction.ts';
+import { buildTable, finitePoints, type PointArray, type Run } from './table.ts';
 
 export interface FixedPoints {
   readonly group: GroupName;
-  /** Arrays of affine points in zkey encoding. One MSM spans all the arrays. */
-  readonly sections: readonly Uint8Array[];
-  /** GPU memory budget in bytes for the precomputed multiples of the points. Default 512 MiB. */
-  readonly tableBytesMax?: number;
-  /**
-   * Maximum number of base points per precomputed table. More points are split across several tables. The default
-   * depends on the GPU's buffer binding limit.
-   */
-  readonly pointsMax?: number;
-  /** Field multiplications per second from `tune`, used to size GPU submissions. The default is conservative. */
-  readonly productsPerSecond?: number;
+  /** One MSM spans all the arrays. */
+  readonly arrays: readonly PointArray[];
+  /** GPU memory budget in bytes for the precomputed multiples of the points. */
+  readonly tableBytesMax: number;
+  /** More points than this are split across several tables. The default depends on the GPU's buffer binding limit. */
+  readonly pointsMax?: number | undefined;
 }
 
-/**
- * The scalars for one array in `FixedPoints.sections`, as canonical 32-byte values. The scalar for proof i and point j
- * is element `first + i * stride + j` of the buffer.
- */
+export interface PlannedMsm extends FixedPoints {
+  readonly tables: readonly { readonly plan: TablePlan; readonly runs: readonly Run[] }[];
+}
+
+/** Canonical 32-byte scalars for one array. That of proof i and point j is element `first + i * stride + j`. */
 export interface Scalars {
   readonly buffer: GPUBuffer;
-  /** Offset of the first scalar, in elements. Default 0. */
-  readonly first?: number;
+  readonly first: number;
   readonly stride: number;
 }
 
-const TABLE_BYTES_MAX = 2 ** 29;
+/** The proofs of a call that the GPU computes at once: `proofs` of them, from number `first` on. */
+export interface Round {
+  readonly first: number;
+  readonly proofs: number;
+  /** For each proof of the call, the number of proofs before it in its chain, as a u32. See `digitsShader`. */
+  readonly chains: GPUBuffer;
+  /** Receives the results of the call, in XYZZ coordinates. It must be zero at first. */
+  readonly sums: GPUBuffer;
+  /** The bytes that each proof has in `sums`. */
+  readonly sumsBytes: number;
+}
+
+export type MsmScratch = 'counts' | 'entries' | 'points' | 'partBuckets';
+
 /**
- * Target size in bytes of the largest scratch buffer. A batch that needs more is split into chunks of at least one
- * proof.
+ * A thread accumulates at least this many entries, and more once there are `THREADS_TARGET` threads. Longer slices need
+ * fewer additions in total, and shorter ones let even a single proof occupy a large GPU.
  */
-const WORK_BYTES_MAX = 2 ** 26;
+const SLICE_MIN = 8;
+const THREADS_TARGET = 2 ** 17;
 
-/** The indices of selected points within one array in `FixedPoints.sections`. */
-interface Run {
-  readonly section: number;
-  readonly indices: Uint32Array;
-}
-
-interface Table {
+interface Table extends Awaited<ReturnType<typeof buildTable>> {
   readonly plan: TablePlan;
-  readonly runs: readonly Run[];
-  readonly multiples: GPUBuffer;
-  readonly indices: GPUBuffer;
+  readonly runs: readonly { readonly array: number; readonly points: number }[];
+  readonly region: number;
+  readonly tasks: GPUBuffer;
+  /** For each round of the reduction, the number of its tasks, and the most point operations in one of them. */
+  readonly rounds: readonly { readonly count: number; readonly operations: number }[];
 }
 
-interface Parts {
-  readonly group: GroupName;
-  readonly kernels: MsmKernels;
-  readonly tables: readonly Table[];
-  readonly bindingBytesMax: number;
-  readonly productsMax: number;
-}
+type Kernels = Readonly<Record<'digits' | 'scan' | 'accumulate' | 'combine', Kernel>>;
 
-/** Divides the finite points among tables, and plans each. Uses no GPU memory. */
-export function planTables(gpu: Gpu, points: FixedPoints): Pick<Table, 'plan' | 'runs'>[] {
-  const { group, sections, tableBytesMax = TABLE_BYTES_MAX } = points;
+/** Divides the finite points evenly among tables, and plans each. Uses no GPU memory. */
+export function planMsm(gpu: Gpu, points: FixedPoints): PlannedMsm {
+  const { group, arrays, tableBytesMax } = points;
   const { bindingBytesMax } = gpu.report.limits;
-  const all = sections.map((bytes, section): Run => ({ section, indices: finitePoints(bytes, affineBytes(group)) }));
-  const count = all.reduce((sum, { indices }) => sum + indices.length, 0);
-  // If several tables are needed, split the points evenly among them. All tables have the same memory budget, so a
-  // table with more points would have room for fewer precomputed multiples per point.
+  const all = arrays.map((array) => finitePoints(group, array));
+  const count = all.reduce((sum, { length }) => sum + length, 0);
   const parts = Math.ceil(count / (points.pointsMax ?? pointsMax(group, bindingBytesMax)));
-  return Array.from({ length: parts }, (_, part) => {
+  const tables = Array.from({ length: parts }, (_, part) => {
     const first = Math.floor((part * count) / parts);
     const end = Math.floor(((part + 1) * count) / parts);
-    const plan = planTable(group, end - first, { bindingBytesMax, tableBytesMax: tableBytesMax / parts });
-    return { plan, runs: runsBetween(all, first, end) };
+    const runs: Run[] = [];
+    let before = 0;
+    for (const [array, indices] of all.entries()) {
+      runs.push({ array, indices: indices.subarray(Math.max(0, first - before), Math.max(0, end - before)) });
+      before += indices.length;
+    }
+    return { plan: planTable(group, end - first, { bindingBytesMax, tableBytesMax: tableBytesMax / parts }), runs };
   });
+  return { ...points, tables };
 }
 
 export class GpuMsm {
-  readonly #gpu: Gpu;
-  readonly #state: Parts;
+  readonly #kernels: Kernels;
+  readonly #tables: readonly Table[];
 
-  static async create(gpu: Gpu, limbBits: LimbBits, points: FixedPoints): Promise<GpuMsm> {
-    const { group, sections } = points;
-    const { bindingBytesMax } = gpu.report.limits;
-    const productsMax = productsPerSubmission(points.productsPerSecond);
+  static async create(gpu: Gpu, form: Form, planned: PlannedMsm): Promise<GpuMsm> {
+    const { group, arrays } = planned;
     const tables: Table[] = [];
-    for (const { plan, runs } of planTables(gpu, points)) {
-      const bases = pointsOfRuns(sections, runs, affineBytes(group));
-      const multiples = await buildMultiples(gpu, limbBits, plan, bases, productsMax);
-      tables.push({ plan, runs, multiples, indices: gpu.buffer(new Uint8Array(concatenated(runs).buffer)) });
+    for (const { plan, runs } of planned.tables) {
+      const { rounds, region } = planReduction(plan);
+      const encoded = (task: Task): number[] => [task.target, task.source, task.stride, task.count | (task.doublings << 16)];
+      const operationsOf = (most: number, task: Task): number => Math.max(most, task.count * (1 + task.doublings));
+      tables.push({
+        ...(await buildTable(gpu, form.limbs, plan, arrays, runs)),
+        plan,
+        runs: runs.map(({ array, indices }) => ({ array, points: indices.length })),
+        region,
+        tasks: gpu.buffer(Uint32Array.from(rounds.flat().flatMap(encoded))),
+        rounds: rounds.map((tasks) => ({ count: tasks.length, operations: tasks.reduce(operationsOf, 0) })),
+      });
     }
-    return new GpuMsm(gpu, {
-      group,
-      kernels: await compileMsmKernels(gpu, group, limbBits),
-      tables,
-      bindingBytesMax,
-      productsMax,
-    });
+    const kernels = {
+      digits: await gpu.kernel(digitsShader()),
+      scan: await gpu.kernel(scanShader()),
+      accumulate: await gpu.kernel(accumulateShader(group, form)),
+      combine: await gpu.kernel(combineShader(group, form)),
+    };
+    return new GpuMsm(kernels, tables);
   }
 
-  private constructor(gpu: Gpu, state: Parts) {
-    this.#gpu = gpu;
-    this.#state = state;
+  private constructor(kernels: Kernels, tables: readonly Table[]) {
+    this.#kernels = kernels;
+    this.#tables = tables;
+  }
+
+  /** Returns the sizes of the buffers that a round of up to `proofs` proofs needs. */
+  scratchSizes(proofs: number): ScratchSizes<MsmScratch> {
+    return largestOf(this.#tables.map((table) => sizesOf(table, proofs)));
   }
 
   /**
-   * Computes `proofs` MSMs. `scalars` has one entry per array in `FixedPoints.sections`. Returns one affine point per
-   * proof, in zkey encoding.
+   * Returns the steps that write each proof's MSM to offset `sumAt` of its bytes in `round.sums`, and leave `scratch` zero.
+   * `scalars` has one entry per array.
    */
-  async compute(scalars: readonly Scalars[], proofs: number, signal?: AbortSignal): Promise<Uint8Array> {
-    const sums: PassSums[] = [];
-    for (const table of this.#state.tables) sums.push(await this.#computeTable(table, scalars, proofs, signal));
-    return pointsOf(this.#state.group, sums, proofs);
+  steps(scratch: ScratchBuffers<MsmScratch>, scalars: readonly Scalars[], round: Round, sumAt: number): Step[] {
+    return this.#tables.flatMap((table) => [
+      ...this.#sortSteps(table, scratch, scalars, round),
+      ...this.#sumSteps(table, scratch, round, sumAt),
+      ...wipesOf(scratch, sizesOf(table, round.proofs)),
+    ]);
   }
 
   destroy(): void {
-    for (const { multiples, indices } of this.#state.tables) {
-      multiples.destroy();
-      indices.destroy();
+    for (const { multiples, indices, tasks } of this.#tables)
+      for (const buffer of [multiples, indices, tasks]) buffer.destroy();
+  }
+
+  #sortSteps(table: Table, scratch: ScratchBuffers<MsmScratch>, scalars: readonly Scalars[], round: Round): Work[] {
+    const { width, windows, passes, stored, buckets } = table.plan;
+    const digits = (scatter: number): Work[] => {
+      let end = 0;
+      return table.runs.map(({ array, points }) => {
+        const { buffer, first, stride } = scalars[array] as Scalars;
+        end += points;
+        const shape = [width, windows, passes, stored, entriesOf(table)];
+        return {
+          kernel: this.#kernels.digits,
+          buffers: [buffer, table.indices, round.chains, scratch.counts, scratch.entries],
+          threads: round.proofs * points,
+          numbers: [round.first, points, end - points, first, stride, ...shape, scatter],
+          // This kernel is limited by memory. Four digits count as one multiplication.
+          productsAt: () => windows / 4,
+        };
+      });
+    };
+    const threads = round.proofs * SCAN_THREADS;
+    const scan = { kernel: this.#kernels.scan, buffers: [scratch.counts], threads, numbers: [passes * buckets] };
+    return [...digits(0), { ...scan, productsAt: () => 1 }, ...digits(1)];
+  }
+
+  #sumSteps(table: Table, scratch: ScratchBuffers<MsmScratch>, round: Round, sumAt: number): Work[] {
+    const { plan, region } = table;
+    const { proofs } = round;
+    const cost = COORDINATE_PRODUCTS[plan.group];
+    const coordinateBytes = pointBytes(plan.group) / 4;
+    const entries = entriesOf(table);
+    const length = Math.min(SLICE_MAX, Math.max(SLICE_MIN, Math.ceil((proofs * entries) / THREADS_TARGET)));
+    const slices = Math.ceil(entries / length);
+    const parts = proofs * slices;
+    const combine = (operation: number, threads: number, additions: number, start = 0, count = 0): Work => ({
+      kernel: this.#kernels.combine,
+      buffers: [scratch.points, scratch.partBuckets, table.tasks, round.chains, round.sums],
+      threads,
+      numbers: [round.first, region, proofs * region, parts, round.sumsBytes / coordinateBytes, operation, start, count],
+      productsAt: () => additions * PRODUCTS.addition * cost,
+    });
+    const steps: Work[] = [
+      {
+        kernel: this.#kernels.accumulate,
+        buffers: [table.multiples, scratch.entries, scratch.counts, scratch.points, scratch.partBuckets],
+        threads: parts,
+        numbers: [plan.passes * plan.buckets, entries, region, proofs * region, slices, length],
+        productsAt: () => length * PRODUCTS.mixedAddition * cost,
+      },
+    ];
+    for (let size = MERGE_FAN_IN; size <= slices; size *= MERGE_FAN_IN)
+      steps.push(combine(COMBINE.merge, Math.floor(parts / size), MERGE_FAN_IN, 0, size / MERGE_FAN_IN));
+    steps.push(combine(COMBINE.gather, parts, 2));
+    let start = 0;
+    for (const { count, operations } of table.rounds) {
+      steps.push(combine(COMBINE.reduce, proofs * count, operations, start, count));
+      start += count;
     }
-  }
-
-  async #computeTable(
-    table: Table,
-    scalars: readonly Scalars[],
-    proofs: number,
-    signal: AbortSignal | undefined,
-  ): Promise<PassSums> {
-    const gpu = this.#gpu;
-    const { plan } = table;
-    const { kernels, productsMax, bindingBytesMax } = this.#state;
-    const { passes, width, group } = plan;
-    const chunkSize = Math.min(
-      proofs,
-      Math.max(1, Math.floor(Math.min(WORK_BYTES_MAX, bindingBytesMax) / workBytes(plan))),
-    );
-    const sumBytes = passes * pointBytes(group);
-    const bytes = new Uint8Array(proofs * sumBytes);
-    const work = new MsmScratch(gpu, plan, chunkSize);
-    try {
-      for (let first = 0; first < proofs; first += chunkSize) {
-        const count = Math.min(chunkSize, proofs - first);
-        if (first > 0) gpu.wipe(work.buffers);
-        let point = 0;
-        const runs = table.runs.map(({ section, indices }) => {
-          const { buffer, first: firstScalar = 0, stride } = scalars[section] as Scalars;
-          const run = { scalars: buffer, first: firstScalar + first * stride, stride, point, points: indices.length };
-          point += indices.length;
-          return run;
-        });
-        const readSums = async () => bytes.set(await gpu.read(work.sums, 0, count * sumBytes), first * sumBytes);
-        await runBounded(gpu, msmDispatches(kernels, plan, table, work, runs, count), productsMax, signal, readSums);
-      }
-    } finally {
-      // Zero the scratch buffers before freeing them, because their contents are derived from the private witnesses.
-      gpu.wipe(work.buffers);
-      for (const buffer of work.buffers) buffer.destroy();
-    }
-    return { bytes, passes, width };
+    return [...steps, combine(COMBINE.finish, proofs, CHAIN_MAX, region - 1, sumAt / coordinateBytes)];
   }
 }
 
-function finitePoints(section: Uint8Array, size: number): Uint32Array {
-  const words = new Uint32Array(new Uint8Array(section).buffer);
-  const finite = new Uint32Array(section.length / size);
-  let count = 0;
-  for (let i = 0; i < finite.length; i++) {
-    for (let word = (i * size) / 4; word < ((i + 1) * size) / 4; word++) {
-      if (words[word] === 0) continue;
-      finite[count] = i;
-      count += 1;
-      break;
-    }
-  }
-  return finite.slice(0, count);
-}
+/** The longest chain. Its last proof adds up the results of all, one after another. */
+const CHAIN_MAX = 32;
 
-/** Treats the point indices in `all` as one list, and returns those at positions [first, end), grouped by section. */
-function runsBetween(all: readonly Run[], first: number, end: number): Run[] {
-  const runs: Run[] = [];
-  let before = 0;
-  for (const { section, indices } of all) {
-    const chunk = indices.subarray(Math.max(0, first - before), Math.max(0, end - before));
-    if (chunk.length > 0) runs.push({ section, indices: chunk });
-    before += indices.length;
-  }
-  return runs;
-}
+/** Returns the contents of `Round.chains` for runs of related proofs with these lengths. */
+export const chainsOf = (lengths: readonly number[]): Uint32Array =>
+  Uint32Array.from(lengths.flatMap((length) => Array.from({ length }, (_, i) => i % CHAIN_MAX)));
 
-function concatenated(runs: readonly Run[]): Uint32Array {
-  const all = new Uint32Array(runs.reduce((sum, { indices }) => sum + indices.length, 0));
-  let at = 0;
-  for (const { indices } of runs) {
-    all.set(indices, at);
-    at += indices.length;
-  }
-  return all;
-}
+const entriesOf = ({ plan }: Table): number => plan.points * plan.windows;
 
-function pointsOfRuns(sections: readonly Uint8Array[], runs: readonly Run[], size: number): Uint8Array {
-  const points = new Uint8Array(size * runs.reduce((sum, { indices }) => sum + indices.length, 0));
-  let at = 0;
-  for (const { section, indices } of runs) {
-    const bytes = sections[section] as Uint8Array;
-    for (const index of indices) {
-      points.set(bytes.subarray(index * size, (index + 1) * size), at);
-      at += size;
-    }
-  }
-  return points;
-}
-
-/**
- * The partial MSM results of one table: one point in XYZZ coordinates for each proof and pass (see plan.ts). Each
- * proof's points start with its least significant pass.
- */
-export interface PassSums {
-  readonly bytes: Uint8Array;
-  readonly passes: number;
-  /** Window width in bits. Each pass's result has 2^width times the weight of the previous pass's result. */
-  readonly width: number;
-}
-
-const FACTOR_INVERSE = Fq.inverse((1n << 256n) % Fq.modulus);
-
-/**
- * Combines the results of all passes and tables on the CPU, and returns one affine point per proof in zkey encoding.
- */
-export function pointsOf(group: GroupName, tables: readonly PassSums[], proofs: number): Uint8Array {
-  const element = (view: DataView, at: number): bigint => Fq.mul(readInteger(view, at), FACTOR_INVERSE);
-  if (group === 'g1') return g1ToMontgomery(totals(G1, group, tables, proofs, element));
-  const pair = (view: DataView, at: number): Fq2Element => ({ c0: element(view, at), c1: element(view, at + 32) });
-  return g2ToMontgomery(totals(G2, group, tables, proofs, pair));
-}
-
-function totals<T>(
-  curve: Curve<T>,
-  group: GroupName,
-  tables: readonly PassSums[],
-  proofs: number,
-  coordinate: (view: DataView, at: number) => T,
-): Affine<T>[] {
-  const { F } = curve;
-  const size = pointBytes(group);
-  const point = (view: DataView, at: number): Jacobian<T> => {
-    const coordinateBytes = size / 4;
-    const x = coordinate(view, at);
-    const y = coordinate(view, at + coordinateBytes);
-    const zz = coordinate(view, at + 2 * coordinateBytes);
-    const zzz = coordinate(view, at + 3 * coordinateBytes);
-    // Convert the point (x / zz, y / zzz) to Jacobian coordinates with Z = zz. Because zzz^2 = zz^3, the same point is
-    // (x * zz / Z^2, y * zzz / Z^3).
-    return { X: F.mul(x, zz), Y: F.mul(y, zzz), Z: zz };
+function sizesOf(table: Table, proofs: number): ScratchSizes<MsmScratch> {
+  const { group, passes, buckets } = table.plan;
+  const entries = proofs * entriesOf(table);
+  // This bound on the number of slices rises with the number of proofs, although the number itself does not.
+  const parts = proofs + Math.ceil(Math.min(entries / SLICE_MIN, Math.max(THREADS_TARGET, entries / SLICE_MAX)));
+  return {
+    counts: 4 * proofs * passes * buckets,
+    entries: ENTRY_BYTES * entries,
+    points: (proofs * table.region + parts) * pointBytes(group),
+    partBuckets: 4 * parts,
   };
-  const sumOf = ({ bytes, passes, width }: PassSums, proof: number): Jacobian<T> => {
-    const view = viewOf(bytes);
-    let sum = curve.infinity;
-    for (let pass = passes - 1; pass >= 0; pass--) {
-      for (let bit = 0; bit < width && pass < passes - 1; bit++) sum = curve.doubleJacobian(sum);
-      sum = curve.addJacobian(sum, point(view, (proof * passes + pass) * size));
-    }
-    return sum;
-  };
-  return curve.toAffineBatch(
-    Array.from({ length: proofs }, (_, proof) =>
-      tables.map((table) => sumOf(table, proof)).reduce(curve.addJacobian, curve.infinity),
-    ),
-  );
 }

@@ -8,11 +8,11 @@
  */
 import { COORDINATE_PRODUCTS, type GroupName, PRODUCTS, partsOf } from '../wgsl/curve.ts';
 
-/** Number of bits that the windows must cover: a scalar's 254 bits, plus one for the carry from signed digits. */
-const SCALAR_BITS = 255;
+/** Number of bits that the windows must cover: the 253 of a magnitude up to r / 2, and the carry from signed digits. */
+const SCALAR_BITS = 254;
 const WIDTH_MIN = 2;
-const WIDTH_MAX = 16;
-const ENTRY_BYTES = 4;
+const WIDTH_MAX = 20;
+export const ENTRY_BYTES = 4;
 /** Maximum number of bucket entries that one thread accumulates. */
 export const SLICE_MAX = 64;
 
@@ -51,12 +51,12 @@ function productsOf({ group, points, windows, passes, buckets }: TablePlan): num
 
 /**
  * Estimates the size in bytes of the largest scratch buffer for one MSM, which holds either the sorted bucket entries
- * or the buckets and partial sums.
+ * or the buckets, with less than as much again for their reduction, and the parts.
  */
-export const workBytes = ({ group, points, windows, passes, stored, buckets }: TablePlan): number =>
+const workBytes = ({ group, points, windows, passes, stored, buckets }: TablePlan): number =>
   Math.max(
     points * windows * ENTRY_BYTES,
-    passes * (buckets + Math.ceil((points * stored) / SLICE_MAX)) * pointBytes(group),
+    (2 * passes * buckets + (points * windows) / SLICE_MAX) * pointBytes(group),
   );
 
 /**

@@ -2,96 +2,88 @@
  * Precomputes a table of point multiples for an MSM on the GPU. Entry `stored * i + j` is input point i multiplied by
  * 2^(width * passes * j), in the shaders' Montgomery form. `stored`, `width` and `passes` are fields of `TablePlan`.
  */
-
-import { writeInteger } from '../../../../common/core/index.ts';
-import { Fq } from '../../../bn254/index.ts';
-import { type Gpu, runBounded, type Work } from '../device/index.ts';
-import { COORDINATE_PRODUCTS, EXPONENT_BITS, type GroupName, PRODUCTS, partsOf } from '../wgsl/curve.ts';
-import type { LimbBits } from '../wgsl/index.ts';
-import { COMBINE, combineShader } from '../wgsl/msm.ts';
-import { affineShader, denominatorsShader, enterShader, inversesShader } from '../wgsl/multiples.ts';
+import { type BinaryFile, readChunks, readRange } from '../../../formats/index.ts';
+import { type Gpu, submitBounded } from '../device/index.ts';
+import { COORDINATE_PRODUCTS, type GroupName, PRODUCTS } from '../wgsl/curve.ts';
+import type { Limbs } from '../wgsl/index.ts';
+import { multiplesShader, tableSteps } from '../wgsl/multiples.ts';
 import { affineBytes, pointBytes, type TablePlan, tableBytes } from './plan.ts';
 
-/** Maximum size in bytes of the temporary buffer that holds the multiples before they are made affine. */
-const WORK_BYTES_MAX = 2 ** 26;
-
-/**
- * Returns a GPU buffer with the multiples of `points`, which must be finite affine points in zkey encoding.
- * `productsMax` is the budget of field multiplications per GPU submission. The caller must destroy the buffer.
- */
-export async function buildMultiples(
-  gpu: Gpu,
-  limbBits: LimbBits,
-  plan: TablePlan,
-  points: Uint8Array,
-  productsMax: number,
-): Promise<GPUBuffer> {
-  const { group, stored } = plan;
-  const [enter, combine, denominators, inverses, affine] = await Promise.all([
-    gpu.kernel(enterShader(group, limbBits)),
-    gpu.kernel(combineShader(group, limbBits)),
-    gpu.kernel(denominatorsShader(group, limbBits)),
-    gpu.kernel(inversesShader(group, limbBits)),
-    gpu.kernel(affineShader(group, limbBits)),
-  ]);
-  const size = affineBytes(group);
-  const chunkSize = Math.min(plan.points, Math.max(1, Math.floor(WORK_BYTES_MAX / (stored * pointBytes(group)))));
-  const multiples = gpu.buffer(tableBytes(plan));
-  const input = gpu.buffer(chunkSize * pointBytes(group));
-  const work = gpu.buffer(chunkSize * stored * pointBytes(group));
-  const before = gpu.buffer((chunkSize * stored * size) / 2);
-  const products = gpu.buffer((chunkSize * size) / 2);
-  const cost = COORDINATE_PRODUCTS[group];
-  const spacing = plan.width * plan.passes;
-  for (let first = 0; first < plan.points; first += chunkSize) {
-    const threads = Math.min(chunkSize, plan.points - first);
-    gpu.write(input, withOnes(group, points.subarray(first * size, (first + threads) * size)));
-    const works: Work[] = [
-      {
-        kernel: enter,
-        buffers: [input, work],
-        threads: threads * 4 * partsOf(group),
-        numbers: [stored],
-        productsAt: () => 1,
-      },
-      {
-        kernel: combine,
-        // The `multiply` operation of `combineShader` does not read its second buffer, so `products` is only a placeholder.
-        buffers: [work, products],
-        threads,
-        numbers: [COMBINE.multiply, 1, stored, spacing],
-        productsAt: () => cost * PRODUCTS.doubling * spacing * (stored - 1),
-      },
-      {
-        kernel: denominators,
-        buffers: [work, before, products],
-        threads,
-        numbers: [stored],
-        productsAt: () => cost * stored,
-      },
-      { kernel: inverses, buffers: [products], threads, numbers: [], productsAt: () => cost * 1.5 * EXPONENT_BITS },
-      {
-        kernel: affine,
-        buffers: [work, before, products, multiples],
-        threads,
-        numbers: [stored, first * stored],
-        productsAt: () => cost * 6 * stored,
-      },
-    ];
-    await runBounded(gpu, works, productsMax);
-  }
-  for (const buffer of [input, work, before, products]) buffer.destroy();
-  return multiples;
+/** An array of `to` affine points in zkey encoding, from byte `offset` of a file. */
+export interface PointArray {
+  readonly file: BinaryFile;
+  readonly offset: number;
+  readonly to: number;
 }
 
-/** Converts each affine point (x, y) to the XYZZ point (x, y, 1, 1). */
-function withOnes(group: GroupName, points: Uint8Array): Uint8Array {
+/** Finite points of one of an MSM's arrays, by their indices in it. */
+export interface Run {
+  readonly array: number;
+  readonly indices: Uint32Array;
+}
+
+/** The number of points that are read at a time, which is enough to occupy a large card. */
+const CHUNK_POINTS = 2 ** 16;
+
+export function finitePoints(group: GroupName, { file, offset, to }: PointArray): Uint32Array {
   const size = affineBytes(group);
-  const all = new Uint8Array(2 * points.length);
-  const view = new DataView(all.buffer);
-  for (let at = 0; at < points.length; at += size) {
-    all.set(points.subarray(at, at + size), 2 * at);
-    for (const one of [2 * at + size, 2 * at + (3 * size) / 2]) writeInteger(view, one, (1n << 256n) % Fq.modulus);
+  const finite = new Uint32Array(to);
+  let [index, count] = [0, 0];
+  for (const chunk of readChunks(file, { offset, length: to * size }, CHUNK_POINTS * size)) {
+    for (let at = 0; at < chunk.length; at += size, index++) {
+      let byte = at;
+      while (byte < at + size && chunk[byte] === 0) byte += 1;
+      if (byte === at + size) continue;
+      finite[count] = index;
+      count += 1;
+    }
   }
-  return all;
+  return finite.slice(0, count);
+}
+
+/** Returns buffers with the multiples of the points of `runs`, and with their indices. The caller must destroy them. */
+export async function buildTable(
+  gpu: Gpu,
+  limbs: Limbs,
+  plan: TablePlan,
+  arrays: readonly PointArray[],
+  runs: readonly Run[],
+): Promise<{ readonly multiples: GPUBuffer; readonly indices: GPUBuffer }> {
+  const { group, stored, width, passes } = plan;
+  const kernel = await gpu.kernel(multiplesShader(group, limbs));
+  const size = affineBytes(group);
+  const steps = tableSteps(group, stored, width * passes);
+  // A chunk's XYZZ multiples take at most half as much memory as the table.
+  const fitting = Math.floor(gpu.report.limits.bindingBytesMax / (stored * pointBytes(group)));
+  const chunkPoints = Math.min(CHUNK_POINTS, fitting, Math.ceil(plan.points / 4));
+  const multiples = gpu.buffer(tableBytes(plan));
+  const indices = gpu.buffer(4 * plan.points);
+  const program = gpu.buffer(steps);
+  const bases = gpu.buffer(Math.min(CHUNK_POINTS, Math.max(...arrays.map(({ to }) => to))) * size);
+  const work = gpu.buffer(chunkPoints * stored * pointBytes(group));
+  const products = gpu.buffer((chunkPoints * stored * size) / 2);
+  let point = 0;
+  for (const run of runs) {
+    const { file, offset } = arrays[run.array] as PointArray;
+    for (let rest = run.indices; rest.length > 0; ) {
+      const first = rest[0] as number;
+      const chunk = rest.subarray(0, chunkPoints).filter((index) => index < first + CHUNK_POINTS);
+      const length = ((chunk.at(-1) as number) + 1 - first) * size;
+      gpu.write(bases, readRange(file, { offset: offset + first * size, length }));
+      gpu.write(indices, chunk, 4 * point);
+      await submitBounded(gpu, [
+        {
+          kernel,
+          buffers: [program, bases, indices, work, products, multiples],
+          threads: chunk.length,
+          numbers: [point, first, stored, steps.length],
+          productsAt: () => COORDINATE_PRODUCTS[group] * (PRODUCTS.doubling * width * passes * stored + steps.length),
+        },
+      ]);
+      point += chunk.length;
+      rest = rest.subarray(chunk.length);
+    }
+  }
+  for (const buffer of [program, bases, work, products]) buffer.destroy();
+  return { multiples, indices };
 }

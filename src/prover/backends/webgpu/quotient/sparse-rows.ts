@@ -5,13 +5,14 @@
 
 import { readInteger, viewOf } from '../../../../common/core/index.ts';
 import { Fr } from '../../../bn254/index.ts';
-import { COEFFICIENT_BYTES } from '../../../formats/index.ts';
+import { COEFFICIENT_BYTES, checkCoefficients, readChunks, type ZkeyFile } from '../../../formats/index.ts';
 import { wordsOf } from '../device/elements.ts';
-import { LIMB_FORMS, type LimbBits } from '../wgsl/index.ts';
+import type { Limbs } from '../wgsl/index.ts';
 
 /** Maximum number of values tracked for deduplication, which bounds memory use. */
 const DISTINCT_MAX = 65_536;
 const LINE_WORDS = 4;
+const CHUNK_ENTRIES = 2 ** 16;
 
 export interface SparseRows {
   /** Coefficient values multiplied by F * sqrt(F), where F is the Montgomery factor. ../wgsl/qap.ts explains why. */
@@ -32,21 +33,27 @@ export interface SparseRows {
   readonly rowsEnd: number;
 }
 
-/**
- * Converts zkey coefficients to sparse rows. `entries` is the coefficient section without its leading 4-byte count, and
- * must have passed `checkCoefficients`.
- */
-export function sparseRows(entries: Uint8Array, domainSize: number, limbBits: LimbBits): SparseRows {
-  const view = viewOf(entries);
-  const count = entries.length / COEFFICIENT_BYTES;
-  const position = (i: number): readonly [matrix: number, row: number, wire: number] => {
-    const at = i * COEFFICIENT_BYTES;
-    return [view.getUint32(at, true), view.getUint32(at + 4, true), view.getUint32(at + 8, true)];
-  };
+/** Reads a key's coefficients as sparse rows. Throws `zkey_invalid`. */
+export function sparseRows({ file, header, ranges }: ZkeyFile, limbs: Limbs): SparseRows {
+  const { domainSize } = header;
+  // The section begins with the number of entries.
+  const range = { offset: ranges.coefficients.offset + 4, length: ranges.coefficients.length - 4 };
+  const chunks = () => readChunks(file, range, CHUNK_ENTRIES * COEFFICIENT_BYTES);
   const counts = [new Uint32Array(domainSize), new Uint32Array(domainSize)] as const;
-  for (let i = 0; i < count; i++) {
-    const [matrix, row] = position(i);
-    (counts[matrix as 0 | 1][row] as number) += 1;
+  /** Adds 1 to the count for the matrix and the row of an entry, and returns the previous count. */
+  const advance = (view: DataView, at: number): number => {
+    const ofMatrix = counts[view.getUint32(at, true) as 0 | 1];
+    const row = view.getUint32(at + 4, true);
+    const count = ofMatrix[row] as number;
+    ofMatrix[row] = count + 1;
+    return count;
+  };
+  let count = 0;
+  for (const chunk of chunks()) {
+    checkCoefficients(chunk, count, header);
+    const view = viewOf(chunk);
+    for (let at = 0; at < chunk.length; at += COEFFICIENT_BYTES) advance(view, at);
+    count += chunk.length / COEFFICIENT_BYTES;
   }
   const termsOf = (row: number): number => (counts[0][row] as number) + (counts[1][row] as number);
   const order = Uint32Array.from({ length: domainSize }, (_, row) => row).sort((a, b) => termsOf(b) - termsOf(a));
@@ -64,15 +71,15 @@ export function sparseRows(entries: Uint8Array, domainSize: number, limbBits: Li
     next = end;
   }
 
-  const pool = new ValuePool(limbBits);
+  const pool = new ValuePool(limbs);
   const terms = new Uint32Array(2 * count);
-  for (let i = 0; i < count; i++) {
-    const [matrix, row, wire] = position(i);
-    const cursors = counts[matrix as 0 | 1];
-    const term = cursors[row] as number;
-    cursors[row] = term + 1;
-    terms[2 * term] = wire;
-    terms[2 * term + 1] = pool.indexOf(readInteger(view, i * COEFFICIENT_BYTES + 12));
+  for (const chunk of chunks()) {
+    const view = viewOf(chunk);
+    for (let at = 0; at < chunk.length; at += COEFFICIENT_BYTES) {
+      const term = advance(view, at);
+      terms[2 * term] = view.getUint32(at + 8, true);
+      terms[2 * term + 1] = pool.indexOf(readInteger(view, at + 12));
+    }
   }
   return { values: wordsOf(pool.values), terms, lines, rowsEnd };
 }
@@ -83,8 +90,7 @@ class ValuePool {
   readonly #known = new Map<bigint, number>();
   readonly #factor: bigint;
 
-  constructor(limbBits: LimbBits) {
-    const { factor, bits, count } = LIMB_FORMS[limbBits];
+  constructor({ factor, bits, count }: Limbs) {
     const root = 1n << BigInt((bits * count) / 2);
     // Apply the shader's scale factor, and divide out the factor 2^512 with which a zkey stores each coefficient.
     this.#factor = Fr.mul(Fr.create(factor * root), Fr.inverse(Fr.pow(2n, 512n)));

@@ -4,8 +4,8 @@
  */
 import { Fr, rootOfUnity } from '../../../bn254/index.ts';
 import { wordsOf } from '../device/elements.ts';
-import { type Gpu, type Kernel, runBounded, type Work } from '../device/index.ts';
-import { LIMB_FORMS, type LimbBits } from '../wgsl/index.ts';
+import { type Gpu, type Kernel, submitBounded, type Work } from '../device/index.ts';
+import type { Limbs } from '../wgsl/index.ts';
 import { passNumbers, tableShader, transformPasses, transformShader } from '../wgsl/ntt.ts';
 
 /**
@@ -20,26 +20,17 @@ export class Transforms {
   readonly #kernel: Kernel;
   readonly #tables: readonly GPUBuffer[];
 
-  /**
-   * Builds the NTT tables for a domain of `size` points. `size` must be a power of two and at least 2. `productsMax`
-   * limits the number of field multiplications per GPU submission.
-   */
-  static async create(
-    gpu: Gpu,
-    limbBits: LimbBits,
-    size: number,
-    move: TransformKind,
-    productsMax: number,
-  ): Promise<Transforms> {
+  /** Builds the NTT tables for a domain of `size` points. `size` must be a power of two and at least 2. */
+  static async create(gpu: Gpu, limbs: Limbs, size: number, move: TransformKind): Promise<Transforms> {
     const domainBits = Math.log2(size);
     if (!Number.isInteger(domainBits) || domainBits < 1)
       throw new RangeError(`the domain size must be a power of two of at least 2, not ${size}`);
     const [kernel, tables] = await Promise.all([
-      gpu.kernel(transformShader(limbBits)),
-      gpu.kernel(tableShader(limbBits)),
+      gpu.kernel(transformShader(limbs)),
+      gpu.kernel(tableShader(limbs)),
     ]);
     const n = BigInt(size);
-    const { factor } = LIMB_FORMS[limbBits];
+    const { factor } = limbs;
     const stored = (value: bigint): bigint => Fr.mul(value, factor % Fr.modulus);
     const powers = (base: bigint, start: bigint): bigint[] => [
       ...Array.from({ length: domainBits }, (_, k) => stored(Fr.pow(base, 1n << BigInt(k)))),
@@ -63,11 +54,7 @@ export class Transforms {
       };
       return { from, to, work };
     });
-    await runBounded(
-      gpu,
-      created.map(({ work }) => work),
-      productsMax,
-    );
+    await submitBounded(gpu, created.map(({ work }) => work));
     for (const { from } of created) from.destroy();
     return new Transforms(
       kernel,

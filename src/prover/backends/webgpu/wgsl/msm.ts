@@ -14,12 +14,12 @@ import { machineSource } from './machine.ts';
 import { forEachThread, type Shader, shader } from './shader.ts';
 
 const COORDINATES = ['x', 'y', 'zz', 'zzz'];
-/** Returns the WGSL that loads the registers of the point `a` or `b` from the XYZZ point `index` of a buffer. */
-export const loadPoint = (point: 'a' | 'b', buffer: string, index: string): string =>
-  COORDINATES.map((name, k) => `r.${point}${name} = loaded(${buffer}[4u * ${index} + ${k}u]);`).join(' ');
-/** Returns the WGSL that stores the accumulator as the XYZZ point `index` of a buffer. */
-export const storePoint = (buffer: string, index: string): string =>
-  COORDINATES.map((name, k) => `${buffer}[4u * ${index} + ${k}u] = stored(r.a${name});`).join(' ');
+/** Returns the WGSL that loads the registers of the point `a` or `b` from a buffer's coordinates from `first` on. */
+export const loadPoint = (point: 'a' | 'b', buffer: string, first: string): string =>
+  COORDINATES.map((name, k) => `r.${point}${name} = loaded(${buffer}[${first} + ${k}u]);`).join(' ');
+/** Returns the WGSL that stores the accumulator in a buffer's coordinates from `first` on. */
+export const storePoint = (buffer: string, first: string): string =>
+  COORDINATES.map((name, k) => `${buffer}[${first} + ${k}u] = stored(r.a${name});`).join(' ');
 
 /**
  * Builds the shader that adds points to their buckets.
@@ -66,7 +66,7 @@ ${forEachThread(`  let proof = i / numbers.slices;
     r = run(select(ADD, SUBTRACT, (entry & 1u) == 1u), r);
     at++;
     if (at == min(stop, ends[proof * numbers.buckets + bucket])) {
-      ${storePoint('points', 'position')}
+      ${storePoint('points', '4u * position')}
       r.azz = loaded(Coordinate());
       if (at < stop) { bucket = bucket_of(proof, at, bucket + 1u); }
       position = proof * numbers.region + bucket;
@@ -85,8 +85,8 @@ export const MERGE_FAN_IN = 4;
  * - `merge`: if an aligned block of parts, which are `count` apart, belongs to one bucket, sums it into its first part.
  * - `gather`: adds each bucket's parts to it, taking the largest merged blocks.
  * - `reduce`: runs the `count` tasks (../msm/reduction.ts) from `start` on, for each proof.
- * - `finish`: adds the points `start` of a proof's region and of its predecessors' to its sum, the point `count` among its
- *   `sums_per_proof` in `sums`.
+ * - `finish`: adds the points `start` of a proof's region and of its predecessors' to its sum, which begins at
+ *   coordinate `count` of its `sums_per_proof` in `sums`.
  */
 export const combineShader = (group: GroupName, { limbs, isInterpreted }: Form): Shader =>
   shader({
@@ -146,11 +146,11 @@ ${forEachThread(`  var list = list_of(i);
   if (isFinish) { ${loadPoint('a', 'sums', 'list.into')} }
   var doublings = 0u;
   while (list.at < list.end) {
-    ${loadPoint('b', 'points', 'list.at')}
+    ${loadPoint('b', 'points', '4u * list.at')}
     r = run(select(ADD, DOUBLE, doublings > 0u), r);
     if (doublings > 0u) { doublings--; continue; }
     doublings = list.doublings;
     if (list.stride == 0u) { list.at = gathered_after(i, list.at); } else { list.at += list.stride; }
   }
-  if (isFinish) { ${storePoint('sums', 'list.into')} } else { ${storePoint('points', 'list.into')} }`)}`,
+  if (isFinish) { ${storePoint('sums', 'list.into')} } else { ${storePoint('points', '4u * list.into')} }`)}`,
   });

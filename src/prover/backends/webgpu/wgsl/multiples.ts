@@ -84,8 +84,8 @@ ${forEachThread(`  let point = numbers.point_first + i;
   for (var s = 0u; s < numbers.steps; s++) {
     let step = steps[s];
     let at = i * numbers.stored + (step >> 16u);
-    if ((step & ${SAVE << 8}u) != 0u) { ${storePoint('work', 'at')} products[at] = r.total; }
-    if ((step & ${RESTORE << 8}u) != 0u) { ${loadPoint('a', 'work', 'at')} r.before = products[at]; }
+    if ((step & ${SAVE << 8}u) != 0u) { ${storePoint('work', '4u * at')} products[at] = r.total; }
+    if ((step & ${RESTORE << 8}u) != 0u) { ${loadPoint('a', 'work', '4u * at')} r.before = products[at]; }
     r = run(step & 0xffu, r);
     if ((step & ${EMIT << 8}u) != 0u) {
       let multiple = point * numbers.stored + (step >> 16u);
