@@ -436,6 +436,10 @@ describe('Prover', () => {
     );
     await assert.rejects(createProver({ backend: 'gpu' as 'wasm' }), isCodedError('backend_unavailable'));
     await assert.rejects(createProver({ kernel: 'fma8' as 'fma2' }), { code: 'config_invalid', field: 'kernel' });
+    await assert.rejects(createProver({ gpuMemoryBytesMax: -1 }), {
+      code: 'config_invalid',
+      field: 'gpuMemoryBytesMax',
+    });
     for (const threads of [-1, 257, 1.5])
       await assert.rejects(createProver({ threads }), isCodedError('config_invalid'));
     for (const field of ['queueMax', 'tableBytesMax', 'memoryBytesMax'])
