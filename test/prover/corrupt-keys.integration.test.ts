@@ -16,7 +16,6 @@ import {
   G1_BYTES,
   G2_BYTES,
   g1ToMontgomery,
-  g2ToMontgomery,
   parseZkey,
   writeZkey,
   ZKEY_FORMAT,
@@ -25,7 +24,7 @@ import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } fr
 import { withB2Component, withDamagedB1 } from '../support/altered-points.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
-import { proverWithFakeGpu } from '../support/fake-accelerator.ts';
+import { encodeG2, proverWithFakeGpu } from '../support/fake-accelerator.ts';
 import { NATIVE_TIER_NAMES } from '../support/kernels.ts';
 import { pointOfOrder } from '../support/mutated-proofs.ts';
 import { SEED, scaled } from '../support/scale.ts';
@@ -156,7 +155,7 @@ it('a GPU is not marked as failed if it fails with a key outside G2 where the th
   const { prover, gpu, warnings } = await proverWithFakeGpu();
   await using _ = prover;
   const circuit = await openProduct(outsideG2);
-  gpu.onResponse = (msms) => msms.set(g2ToMontgomery([pointOfOrder(10069n)]), G1_BYTES);
+  gpu.onResponse = (msms) => msms.set(encodeG2(pointOfOrder(10069n)), 128);
   for (let i = 0; i < 2; i++) await assert.rejects(prover.prove(circuit, { a: 2, b: 0 }), { code: 'key_refused' });
   assert.deepEqual([prover.gpuFailure, warnings, gpu.requestSizes], [undefined, [], [1]]);
   gpu.onResponse = () => {};

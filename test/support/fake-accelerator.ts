@@ -13,16 +13,31 @@ import {
   WasmHost,
   WasmThread,
 } from '../../src/prover/backends/wasm/index.ts';
-import { MSM_RESULT_BYTES } from '../../src/prover/backends/webgpu/assist-calls.ts';
 import { WebGpuBackend } from '../../src/prover/backends/webgpu/backend.ts';
 import type { MsmDevice } from '../../src/prover/backends/webgpu/gpu-proving.ts';
-import { G1 } from '../../src/prover/bn254/index.ts';
+import { MSM_RESULT_BYTES } from '../../src/prover/backends/webgpu/groth16/msm-result.ts';
+import { Fq, G1, type G1Point, type G2Point } from '../../src/prover/bn254/index.ts';
 import { startThreads } from '../../src/prover/create-prover.ts';
-import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
 import { g1Of, g2Of, type PlainPoint } from '../../src/prover/msm/index.ts';
 import { selectKernels } from '../../src/prover/node/index.ts';
 import { PooledProver } from '../../src/prover/prover.ts';
 import type { Prover } from '../../src/prover/types.ts';
+
+/** Returns integers as 32 little-endian bytes each, in two's complement. */
+export const encodeSigned = (values: readonly bigint[]): Buffer =>
+  Buffer.concat(
+    values.map((value) => Buffer.from(BigInt.asUintN(256, value).toString(16).padStart(64, '0'), 'hex').reverse()),
+  );
+
+/** Encodes a point as the GPU returns it, with Z = -2. Y and ZZZ are negative. */
+export const encodeG1 = (point: G1Point): Buffer =>
+  encodeSigned(point ? [Fq.mul(point.x, 4n), -Fq.mul(point.y, 8n), 4n, -8n] : [1n, 1n, 0n, 0n]);
+
+export function encodeG2(point: G2Point): Buffer {
+  if (point === null) return Buffer.alloc(256);
+  const { x, y } = point;
+  return encodeSigned([Fq.mul(x.c0, 4n), Fq.mul(x.c1, 4n), -Fq.mul(y.c0, 8n), -Fq.mul(y.c1, 8n), 4n, 0n, -8n, 0n]);
+}
 
 export class FakeAccelerator implements MsmDevice {
   readonly #host: WasmHost;
@@ -42,7 +57,8 @@ export class FakeAccelerator implements MsmDevice {
     this.keys.set(circuit.digest, circuit);
   }
 
-  readonly computeMsms: MsmDevice['computeMsms'] = async (digest, witnesses, count, signal) => {
+  readonly computeMsms: MsmDevice['computeMsms'] = async (digest, witnesses, chains, signal) => {
+    const count = chains.reduce((sum, length) => sum + length);
     const circuit = this.keys.get(digest);
     if (circuit === undefined) return undefined;
     this.requestSizes.push(count);
@@ -75,7 +91,7 @@ export class FakeAccelerator implements MsmDevice {
       const msm = (name: MsmName): PlainPoint | null =>
         computeMsm(kernels, circuit, entireTable(circuit, name), at + scalarsOffset(circuit, name), workAt).point;
       const c = G1.add(g1Of(msm('c')), g1Of(msm('h')));
-      return Buffer.concat([g1ToMontgomery([g1Of(msm('a'))]), g2ToMontgomery([g2Of(msm('b2'))]), g1ToMontgomery([c])]);
+      return Buffer.concat([encodeG1(g1Of(msm('a'))), encodeG2(g2Of(msm('b2'))), encodeG1(c)]);
     } finally {
       this.#host.free(area);
     }

@@ -34,7 +34,8 @@ test('the leader fills the slots that a GPU needs, and no task is retried when a
   const { prove } = WasmBackend.prototype;
   t.mock.method(WasmBackend.prototype, 'prove', async function (this: WasmBackend, ...args: Parameters<typeof prove>) {
     await sleep(1_000);
-    return await prove.apply(this, args);
+    const result = await prove.apply(this, args);
+    return { ...result, timings: { ...result.timings, proveMs: 1_000 + result.timings.proveMs } };
   });
   const { prover, gpu, warnings } = await proverWithFakeGpu(1, false);
   const flags = { 'data-dir': temporaryDirectory('gpu-worker'), 'metrics-port': 0 };

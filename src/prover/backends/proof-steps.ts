@@ -74,7 +74,7 @@ export async function withWitness<Result extends object>(
 /** Like `WitnessProvider.createEach`, but also accepts .wtns files. The caller must wipe the witnesses and the provider. */
 export function witnessesOf(
   witnesses: Pick<WitnessProvider, 'createEach'>,
-  circuit: SharedCircuit,
+  circuit: Omit<SharedCircuit, 'verificationKey'>,
   inputs: readonly ProofInput[],
 ): (() => Promise<Witness>)[] {
   const signals = inputs.filter((input) => 'signals' in input).map((input) => input.signals);

@@ -5,7 +5,11 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { R } from '../../../src/common/index.ts';
 import { withWitness } from '../../../src/prover/backends/proof-steps.ts';
 import type { SharedCircuit } from '../../../src/prover/backends/shared-circuits.ts';
-import { type GpuProvingContext, proveWithGpu } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
+import {
+  type GpuProvingContext,
+  proveWithGpu,
+  WitnessBuffers,
+} from '../../../src/prover/backends/webgpu/gpu-proving.ts';
 import type { CallOptions } from '../../../src/prover/threads/index.ts';
 import { writeWtns } from '../../support/wtns.ts';
 
@@ -37,14 +41,16 @@ it('proveWithGpu wipes a witness that one thread writes after another thread has
     onReleased?.();
     return isFirst ? assert.fail('injected failure') : [];
   };
-  const scheduler = { run: (_circuit: unknown, _options: unknown, work: () => unknown) => work() };
+  const scheduler = { threads: 2, run: (_circuit: unknown, _options: unknown, work: () => unknown) => work() };
+  const item = { input: { signals: {} }, request: {} };
   const context = {
     threads: { threads: 2, run },
     track: (call: unknown) => call,
     scheduler,
     circuit,
-  } as unknown as GpuProvingContext;
-  await assert.rejects(proveWithGpu(context, [{ signals: {} }, { signals: {} }]), /injected failure/);
+    buffers: new WitnessBuffers(),
+  } as unknown as GpuProvingContext<typeof item>;
+  await assert.rejects(proveWithGpu(context, [item, item]), /injected failure/);
   await nextTurn();
   assert.deepEqual(targets.map(isWiped), [true, true]);
 });

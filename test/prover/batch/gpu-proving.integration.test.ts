@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
-import { MSM_RESULT_BYTES } from '../../../src/prover/backends/webgpu/assist-calls.ts';
+import { MSM_RESULT_BYTES } from '../../../src/prover/backends/webgpu/groth16/msm-result.ts';
 import { encodeWtns } from '../../../src/prover/formats/index.ts';
 import type { BatchItem, CircuitArtifacts, MerkleBatch, Prover } from '../../../src/prover/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
@@ -133,7 +133,7 @@ describe('the webgpu backend', () => {
     await start();
     gpu.onResponse = (msms) => {
       // Copy the first item's MSM result for A to the second item. The point is on the curve, but the proof is invalid.
-      msms.copyWithin(MSM_RESULT_BYTES, 0, 64);
+      msms.copyWithin(MSM_RESULT_BYTES, 0, 128);
     };
     const backends = await backendsOf(prover, await proved(prover, { ...batch, leafIndices: [0, 1, 2, 3] }));
     assert.deepEqual(backends, ['webgpu', 'wasm', 'webgpu', 'webgpu']);
@@ -169,7 +169,7 @@ describe('the webgpu backend', () => {
     await assert.rejects(prover.proveWitness(square, writeWtns([1n, 10n, 3n])), { code: 'wtns_invalid' });
     const wtns = writeWtns([1n, 9n, 3n]);
     assert.deepEqual([(await prover.proveWitness(square, wtns)).backend, warnings], ['webgpu', []]);
-    gpu.onResponse = (msms) => void msms.fill(0, 0, 64);
+    gpu.onResponse = (msms) => void msms.fill(0, 0, 128);
     assert.equal((await prover.proveWitness(square, wtns)).backend, 'wasm');
     await prover.close();
   });

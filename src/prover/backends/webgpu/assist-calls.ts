@@ -3,34 +3,39 @@
  * MSMs, and blinding and verifying the proofs afterwards.
  */
 import { ZkraftError } from '../../../common/core/index.ts';
-import { G1_BYTES, G2_BYTES, type Witness } from '../../formats/index.ts';
+import type { Witness } from '../../formats/index.ts';
 import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
+import type { SharedCircuit } from '../shared-circuits.ts';
 import type { WasmCalls } from '../wasm/calls.ts';
-import { type LoadedCircuit, type ProofFinisher, publicSignalsOf } from '../wasm/index.ts';
-import { readMsmResult } from './groth16/msm-result.ts';
-
-/** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
-export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;
+import { type PreparedCircuit, type ProofFinisher, publicSignalsOf } from '../wasm/index.ts';
+import { readMsmResults } from './groth16/msm-result.ts';
 
 export type WitnessItem = Pick<TimedProof, 'publicSignals' | 'witnessMs'>;
 
 type WitnessSlice = {
-  readonly circuit: LoadedCircuit;
+  readonly circuit: Omit<SharedCircuit, 'verificationKey'>;
   readonly inputs: readonly ProofInput[];
   /** Shared memory for the concatenated witnesses. The caller must wipe this memory. */
   readonly target: Uint8Array;
 };
 
-type BlindSlice = {
-  readonly circuit: LoadedCircuit;
+type BlindSlice = Pick<SharedCircuit, 'verificationKey'> & {
+  readonly prepared: PreparedCircuit;
+  /** Shared memory that the GPU has read, and that this call wipes. */
+  readonly witnesses: Uint8Array;
   /** `MSM_RESULT_BYTES` bytes for each item. */
   readonly msms: Uint8Array;
   readonly items: readonly WitnessItem[];
   /** Milliseconds that the GPU spent on the MSMs, per item. */
   readonly gpuMs: number;
 };
+
+/** Zeroes shared memory. `Uint8Array.fill` would do so one byte at a time. */
+export function wipe({ buffer, byteOffset, length }: Uint8Array): void {
+  Buffer.from(buffer, byteOffset, length).fill(0);
+}
 
 export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider) => ({
   /** Generates and concatenates witnesses. An input that fails gets an error entry and adds no witness bytes. */
@@ -43,7 +48,7 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
         let witness: Witness | undefined;
         try {
           witness = await create();
-          const publicSignals = publicSignalsOf(circuit.prepared, witness);
+          const publicSignals = publicSignalsOf(circuit.key.header, witness);
           target.set(witness.values, at);
           at += witness.values.length;
           generated.push({ publicSignals, witnessMs: performance.now() - startedAtMs });
@@ -65,19 +70,21 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
    * Turns MSM results into proofs by applying the blinding factors r and s, then verifies the proofs. The entry for an
    * invalid proof is undefined.
    */
-  async 'blind-slice'({ circuit, msms, items, gpuMs }: BlindSlice): Promise<(TimedProof | undefined)[]> {
+  async 'blind-slice'(slice: BlindSlice): Promise<(TimedProof | undefined)[]> {
+    const { prepared, verificationKey, items, gpuMs } = slice;
     const startedAtMs = performance.now();
-    const blinded = items.map((item, i) => {
-      const points = readMsmResult(msms.subarray(i * MSM_RESULT_BYTES, (i + 1) * MSM_RESULT_BYTES));
-      return points && { ...item, proof: thread.blind(circuit.prepared, points) };
-    });
+    wipe(slice.witnesses);
+    const results = readMsmResults(slice.msms);
+    const msms = results.filter((result) => result !== undefined);
+    const proofs = msms.map((each) => thread.blind(prepared, each));
+    const blinded = items.map((item, i) => results[i] && { proof: proofs.shift() as TimedProof['proof'], ...item });
     const blindedAtMs = performance.now();
     const claims = blinded.filter((claim) => claim !== undefined);
-    const bad = claims.length === 0 ? [] : await thread.verifyBatch(circuit.verificationKey, claims);
+    const bad = claims.length === 0 ? [] : await thread.verifyBatch(verificationKey, claims);
     const invalid = new Set(bad.map(({ index }) => claims[index]));
     const proveMs = gpuMs + (blindedAtMs - startedAtMs) / items.length;
     const verifyMs = (performance.now() - blindedAtMs) / items.length;
-    return blinded.map((claim) => (claim && !invalid.has(claim) ? { ...claim, proveMs, verifyMs } : undefined));
+    return blinded.map((claim) => (claim && !invalid.has(claim) ? { proveMs, verifyMs, ...claim } : undefined));
   },
 });
 

@@ -108,7 +108,7 @@ export class WebGpuBackend implements Backend {
   /** With `precompute: false`, the GPU loads the key in the background. Threads that prove only after a failure get no tables. */
   async warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void> {
     await this.#cpu.warm(circuit, this.#isForced ? { ...options, precompute: false } : options);
-    // Loading and measuring a key occupies the GPU, and can evict other keys from it.
+    // Loading a key occupies the GPU, and can evict other keys from it.
     if (options.background) return;
     const warming = this.#queue.warm(circuit);
     if (options.precompute !== false) await unlessAborted(warming, options.signal);

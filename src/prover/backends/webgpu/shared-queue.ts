@@ -2,15 +2,14 @@
  * The queue from which the GPU and the threads take proofs. See docs/design/prover.md#sharing-the-work.
  *
  * A *request* is a single proof or a batch. The GPU takes its proofs in *calls*, which merge the requests of one key and
- * owner (gpu-proving.ts). The threads take them in *runs*, each of which is one job of the `wasm` backend. The GPU
- * chooses first, and only what it ends sooner (speeds.ts). The threads take the rest as they have room, so they never
- * wait for the GPU. If a call fails, its proofs return to the queue, and only the threads serve their requests.
+ * owner (gpu-proving.ts). The threads take them in *runs*, each of which is one job of the `wasm` backend. Each side
+ * takes proofs when it has room, and the GPU's rate decides which may (gpu-rate.ts). If a call fails, its proofs return
+ * to the queue, and only the threads serve their requests.
  */
 import { setImmediate } from 'node:timers';
 import { LRUCache } from 'lru-cache';
-import { SLOTS_MAX, ZkraftError } from '../../../common/core/index.ts';
-import { abortedError, closedError, queueFullError, throwIfAborted } from '../../threads/errors.ts';
-import { unlessAborted } from '../../threads/executor.ts';
+import { AbortScope, ZkraftError } from '../../../common/core/index.ts';
+import { closedError, queueFullError, throwIfAborted } from '../../threads/errors.ts';
 import type { BatchItem, BatchOptions, ProveResult } from '../../types.ts';
 import {
   BATCH_WINDOW,
@@ -23,10 +22,10 @@ import {
 import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import type { WasmBackend } from '../wasm/backend.ts';
-import type { LoadedCircuit } from '../wasm/index.ts';
+import type { PreparedCircuit } from '../wasm/index.ts';
 import type { AssistedCalls } from './assist-calls.ts';
-import { type MsmDevice, proveWithGpu, sampleWitnesses } from './gpu-proving.ts';
-import { type Backlog, Speeds } from './speeds.ts';
+import { type MsmDevice, proveWithGpu, WitnessBuffers } from './gpu-proving.ts';
+import { GpuRate } from './gpu-rate.ts';
 
 /**
  * Limits on one call: its proofs, and the size of their witnesses or of their quotients, whichever is larger. A larger
@@ -34,31 +33,38 @@ import { type Backlog, Speeds } from './speeds.ts';
  */
 const CALL_PROOFS_MAX = 1_024;
 const CALL_BYTES_MAX = 256 * 2 ** 20;
-/** Limit on the items that a batch reads ahead of its results. Only a very fast GPU needs that many. */
-const READ_AHEAD_MAX = 32 * BATCH_WINDOW;
+/** Proofs that fit in both of these are not worth the fixed cost of a second call. */
+const SMALL_CALL = { proofs: 128, bytes: 16 * 2 ** 20 };
+/** Number of calls that keep the GPU busy: one arrives, one runs, and one is read back. */
+const CALLS_AHEAD = 3;
 /** Limit on the calls in progress. It bounds the memory of their witnesses. */
 const CALLS_MAX = 32;
-const KEYS_MAX = 1_024;
-/** Duration of the calls with which the GPU is first measured, if it is fast enough for two proofs in that time. */
-const SAMPLE_MS = 500;
+/** Limit on the items that a batch reads ahead of its results. Only a very fast GPU needs that many. */
+const READ_AHEAD_MAX = 4 * CALL_PROOFS_MAX;
 /**
- * Delays before a key is loaded and measured again, each at least `ms` and `times` the duration of the last attempt.
- * They bound the GPU's loss if keys evict each other, and the threads' loss to a GPU that is too slow to be used.
+ * A worker's chunks have at most 980 / (slots + 1) tasks. These limits on slots allow chunks of 16 once batches arrive,
+ * and until then chunks of 4, so that batches can arrive.
  */
-const DELAYS = { afterLoss: { ms: 10_000, times: 4 }, whileUnused: { ms: 60_000, times: 100 } };
-/** The delay after a loss doubles with each consecutive failure, this many times at most. */
-const DOUBLINGS_MAX = 8;
+const SLOTS_LIMIT = { batch: 60, single: 244 };
+const KEYS_MAX = 1_024;
+/**
+ * A lost key is loaded again after this time, and this many times the duration of its load, which bounds the GPU's loss
+ * if keys evict each other. The delay doubles with each consecutive failure, up to `doublings` times.
+ */
+const RELOAD = { ms: 10_000, times: 4, doublings: 8 };
 
 /** What the queue knows about a proving key. */
 interface Key {
-  readonly speeds: Speeds;
+  readonly rate: GpuRate;
+  /** Size of one proof in a call. */
+  readonly proofBytes: number;
   /** The loaded key, while the GPU is believed to hold it. The threads need only its header. */
-  prepared: LoadedCircuit['prepared'] | undefined;
+  prepared: PreparedCircuit | undefined;
   /** Number of failures since the GPU last made a proof with the key. */
   failures: number;
-  /** Time from which a waiting proof causes the key to be loaded and measured, and the longest time that this took. */
+  /** Time from which a waiting proof causes the key to be loaded, and the longest time that this took. */
   dueAtMs: number;
-  preparationMs: number;
+  loadMs: number;
 }
 
 interface Item {
@@ -77,14 +83,14 @@ class Request {
   readonly options: BatchOptions;
   /** The options of a single proof. Undefined for a batch. */
   readonly single: SingleOptions | undefined;
+  /** Requests with the same value may share a call. */
+  readonly group: string;
   readonly queuedAtMs = performance.now();
-  readonly stop = new AbortController();
+  readonly stop: AbortScope;
   /** The items that neither side has taken, in order. */
   readonly waiting: Item[] = [];
   readonly outcomes = new Map<number, BatchItem>();
   itemsRead = 0;
-  /** Number of its items that are in calls. */
-  itemsOnGpu = 0;
   hasStarted = false;
   avoidsGpu = false;
   wake = (): void => {};
@@ -94,18 +100,24 @@ class Request {
     this.key = key;
     this.options = options;
     this.single = single;
-    this.stop.signal.addEventListener('abort', () => this.wake());
+    this.group = JSON.stringify([circuit.digest, options.owner]);
+    this.stop = new AbortScope(options.signal);
   }
 
   get isBatch(): boolean {
     return this.single === undefined;
   }
 
+  get isLong(): boolean {
+    return this.itemsRead >= BATCH_WINDOW;
+  }
+
   /** Records the outcome of an item that left the queue at `takenAtMs`. */
   settle(position: number, outcome: ProveResult | ZkraftError, takenAtMs = this.queuedAtMs): void {
     if (outcome instanceof ZkraftError) this.outcomes.set(position, { position, error: outcome });
+    else if (this.isBatch) this.outcomes.set(position, { position, result: outcome });
     else {
-      const queueMs = outcome.timings.queueMs + (this.isBatch ? 0 : takenAtMs - this.queuedAtMs);
+      const queueMs = outcome.timings.queueMs + takenAtMs - this.queuedAtMs;
       this.outcomes.set(position, { position, result: { ...outcome, timings: { ...outcome.timings, queueMs } } });
     }
     this.wake();
@@ -114,23 +126,17 @@ class Request {
 
 /** A run or a call. `ended` resolves when it has wiped its secrets, and never rejects. */
 interface Work {
-  /** The items that it has taken and not finished. */
-  readonly items: Item[];
   readonly stop: AbortController;
   ended?: Promise<void>;
 }
 
-interface Run extends Work {
-  readonly request: Request;
-  /** True while it may take further items of its batch. */
-  isOpen: boolean;
-}
-
 interface Call extends Work {
-  /** Expected time on the GPU. Undefined once the GPU has ended the call. */
-  gpuMs: number | undefined;
-  /** True once its witnesses are complete. */
-  isSent: boolean;
+  /** Its first request, which has the key and the owner of all. */
+  readonly first: Request;
+  /** The items that it has taken and not finished. */
+  readonly items: Set<Item>;
+  readonly requests: ReadonlySet<Request>;
+  step: 'witness' | 'gpu' | 'blind';
 }
 
 export type QueueContext = Pick<BackendContext<AssistedCalls>, 'threads' | 'scheduler'> & {
@@ -138,8 +144,6 @@ export type QueueContext = Pick<BackendContext<AssistedCalls>, 'threads' | 'sche
 };
 
 export class SharedQueue {
-  /** See `Prover.slots`. An idle queue keeps the last value. */
-  slots: number;
   readonly #gpu: MsmDevice;
   readonly #cpu: WasmBackend;
   readonly #context: QueueContext;
@@ -147,31 +151,45 @@ export class SharedQueue {
   readonly #keys = new LRUCache<string, Key>({ max: KEYS_MAX });
   /** The unfinished requests, in order of arrival. */
   readonly #requests = new Set<Request>();
-  readonly #runs = new Set<Run>();
+  /** The requests that have waiting items, in the order of their turns. */
+  readonly #waiting = new Set<Request>();
+  /** A request has one run at a time, which uses as many threads as the scheduler gives it. */
+  readonly #runs = new Map<Request, Work>();
   readonly #calls = new Set<Call>();
-  /** The keys that the GPU is to load and measure before it takes further calls, each with the callers that wait. */
+  /** The keys that the GPU is to load before it takes further calls, each with the callers that wait. */
   readonly #due = new Map<Key, { readonly circuit: SharedCircuit; readonly waiters: (() => void)[] }>();
   readonly #closing = new AbortController();
-  #timer: NodeJS.Timeout | undefined;
+  readonly #buffers = new WitnessBuffers();
   #isPreparing = false;
   #isDispatchDue = false;
   #hasMiscalculated = false;
   /** Number of running or waiting thread calls that serve the GPU. */
   #assisting = 0;
-  /** Time at which the GPU last ended a call, and at which it is expected to end all that it has taken. */
+  /** Time at which the GPU last ended a call. */
   #gpuEndedAtMs = 0;
-  #gpuFreeAtMs = 0;
   /** Resolves when the GPU has ended the calls that were sent so far. */
   #sentEnded = Promise.resolve();
-  /** A clock that advances at the real rate divided by the number of runs, and the real time of its last update. */
-  #shared = { ms: 0, atMs: 0 };
+  /** The kind of the last request or warm-up, from which an idle queue derives its slots. */
+  #last: Pick<Request, 'key' | 'isBatch' | 'itemsRead'> | undefined;
 
   constructor(gpu: MsmDevice, cpu: WasmBackend, context: QueueContext) {
     this.#gpu = gpu;
     this.#cpu = cpu;
     this.#context = context;
     this.#isForced = context.settings.forceGpu === true;
-    this.slots = context.scheduler.threads;
+  }
+
+  /** See `Prover.slots`. Each request occupies the part of the prover that its key and size call for. */
+  get slots(): number {
+    const { threads } = this.#context.scheduler;
+    const requests = this.#requests.size === 0 && this.#last ? [this.#last] : [...this.#requests];
+    let occupied = 0;
+    for (const { key, isBatch, itemsRead } of requests) {
+      const limit = Math.max(SLOTS_LIMIT[isBatch ? 'batch' : 'single'], isBatch && key.rate.provesAlone ? 0 : threads);
+      const wanted = threads + Math.ceil(key.rate.proofsToHold / Math.max(1, itemsRead));
+      occupied += 1 / (this.#isInUse(key) ? Math.min(limit, wanted) : threads);
+    }
+    return occupied > 0 ? Math.round(requests.length / occupied) : threads;
   }
 
   /** Number of requests on which nothing has started. */
@@ -184,9 +202,10 @@ export class SharedQueue {
     return this.#hasMiscalculated ? 'the GPU computed an incorrect result' : this.#gpu.failure;
   }
 
-  /** Resolves when the GPU has loaded and measured the key, or has failed to. Never rejects. */
+  /** Resolves when the GPU has loaded the key, or has failed to. Never rejects. */
   warm(circuit: SharedCircuit): Promise<void> {
     const key = this.#keyOf(circuit);
+    this.#last ??= { key, isBatch: true, itemsRead: 1 };
     if (this.#isDue(key)) this.#markDue(key, circuit);
     const due = this.#due.get(key);
     if (due === undefined) return Promise.resolve();
@@ -202,8 +221,6 @@ export class SharedQueue {
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
     this.#closing.signal.throwIfAborted();
-    const request = new Request(circuit, this.#keyOf(circuit), options, single);
-    const { stop, outcomes } = request;
     // A request that a thread takes at the next dispatch does not count as waiting.
     const idle = Math.max(0, this.#context.scheduler.threads - this.#runs.size);
     if (
@@ -212,17 +229,20 @@ export class SharedQueue {
     )
       throw queueFullError(this.waiting - idle);
     const iterator = inputs[Symbol.iterator]();
+    const request = new Request(circuit, this.#keyOf(circuit), options, single);
+    const { key, isBatch, stop, outcomes } = request;
+    key.rate.retryIfDue(request.queuedAtMs);
     this.#requests.add(request);
     // The work must stop even if the caller asks for no further outcome.
     const removed = new Promise((resolve) =>
       stop.signal.addEventListener('abort', () => resolve(this.#remove(request))),
     );
-    unlessAborted(removed, options.signal).catch(() => stop.abort(abortedError()));
     try {
       let isAllRead = false;
       for (let position = 0; ; position++) {
         while (!isAllRead && request.itemsRead - position <= this.#readAhead(request) - BATCH_WINDOW)
           isAllRead = this.#read(request, iterator) < BATCH_WINDOW;
+        if (position === 0) this.#last = { key, isBatch, itemsRead: request.itemsRead };
         if (position === request.itemsRead) return;
         while (!outcomes.has(position) && !stop.signal.aborted)
           await new Promise<void>((wake) => {
@@ -234,7 +254,7 @@ export class SharedQueue {
         outcomes.delete(position);
       }
     } finally {
-      stop.abort(abortedError());
+      stop.abort(REQUEST_ENDED);
       await removed;
     }
   }
@@ -249,22 +269,16 @@ export class SharedQueue {
   #keyOf({ digest, key: { header } }: SharedCircuit): Key {
     let key = this.#keys.get(digest);
     if (key === undefined) {
+      const rate = new GpuRate(header, this.#context.scheduler.threads, this.#isForced);
       const proofBytes = 32 * Math.max(header.wires, header.domainSize);
-      const countMax = Math.min(CALL_PROOFS_MAX, Math.floor(CALL_BYTES_MAX / proofBytes) || 1);
-      const speeds = new Speeds(this.#context.scheduler.threads, countMax);
-      key = { speeds, prepared: undefined, failures: 0, dueAtMs: 0, preparationMs: 0 };
+      key = { rate, proofBytes, prepared: undefined, failures: 0, dueAtMs: 0, loadMs: 0 };
       this.#keys.set(digest, key);
     }
     return key;
   }
 
-  /** Results are yielded in order, so a batch must also read what the GPU proves during one run of the threads. */
-  #readAhead(request: Request): number {
-    const { speeds } = request.key;
-    if (this.#isForced || !this.#isOnGpu(request)) return 2 * BATCH_WINDOW;
-    const { threads } = this.#context.scheduler;
-    const needed = speeds.proofsToHold(1, true) + (16 * threads * speeds.threadsMs(true)) / speeds.gpuMs + 16 * threads;
-    return Math.min(READ_AHEAD_MAX, 2 * (BATCH_WINDOW + (needed || 0)));
+  #readAhead({ key }: Request): number {
+    return Math.min(READ_AHEAD_MAX, 2 * BATCH_WINDOW + (this.#isInUse(key) ? key.rate.proofsToHold : 0));
   }
 
   /** Reads one window of inputs, and returns their number. */
@@ -276,21 +290,34 @@ export class SharedQueue {
       if (input instanceof ZkraftError) request.settle(position, input);
       else request.waiting.push({ request, position, input });
     }
-    this.#dispatchSoon();
+    this.#offer(request);
     return inputs.length;
+  }
+
+  #offer(request: Request): void {
+    if (request.waiting.length > 0 && this.#requests.has(request)) this.#waiting.add(request);
+    this.#dispatchSoon();
+  }
+
+  /** Removes a request's next items from the queue. A long batch then goes behind the other requests. */
+  #take(request: Request, count: number): Item[] {
+    const items = request.waiting.splice(0, count);
+    request.hasStarted = true;
+    if (request.waiting.length === 0 || request.isLong) this.#waiting.delete(request);
+    if (request.waiting.length > 0 && this.#requests.has(request)) this.#waiting.add(request);
+    return items;
   }
 
   /** Ends a request. Cancels the work that serves no other request, and waits until that has wiped its secrets. */
   async #remove(request: Request): Promise<void> {
     this.#requests.delete(request);
-    const isUnneeded = ({ items }: Call): boolean =>
-      items.some((item) => item.request === request) && items.every((item) => !this.#requests.has(item.request));
-    const unneeded = [
-      ...[...this.#runs].filter((run) => run.request === request),
-      ...[...this.#calls].filter(isUnneeded),
-    ];
-    for (const { stop } of unneeded) stop.abort();
-    await Promise.all(unneeded.map(({ ended }) => ended));
+    this.#waiting.delete(request);
+    request.wake();
+    const isUnneeded = ({ requests }: Call): boolean =>
+      requests.has(request) && ![...requests].some((other) => this.#requests.has(other));
+    const unneeded = [this.#runs.get(request), ...[...this.#calls].filter(isUnneeded)];
+    for (const work of unneeded) work?.stop.abort();
+    await Promise.all(unneeded.map((work) => work?.ended));
   }
 
   /** Requests that arrive in one iteration of the event loop are dispatched together. */
@@ -300,291 +327,211 @@ export class SharedQueue {
     setImmediate(() => {
       this.#isDispatchDue = false;
       if (this.#closing.signal.aborted) return;
-      while (this.#startCall());
+      while (this.#startCall(true));
       this.#startPreparing();
       while (this.#startRun());
-      this.#updateSlots();
+      while (this.#startCall(false));
     });
   }
 
-  #withWaiting(): Request[] {
-    return [...this.#requests].filter(({ waiting, stop }) => waiting.length > 0 && !stop.signal.aborted);
+  #isInUse({ prepared, rate }: Key): boolean {
+    return prepared !== undefined && rate.isUsed && !this.#hasMiscalculated;
   }
 
-  #mayUseGpu({ avoidsGpu }: Request): boolean {
-    return !avoidsGpu && !this.#hasMiscalculated;
-  }
-
-  #isOnGpu(request: Request): boolean {
-    return this.#mayUseGpu(request) && request.key.prepared !== undefined;
-  }
-
-  #backlogOf(requests: readonly Request[]): Backlog {
-    const gpuMs = Math.max(0, this.#gpuFreeAtMs - performance.now());
-    const backlog = { gpuMs, threadsMs: 0, waitingMs: 0 };
-    for (const { request, items } of this.#runs)
-      backlog.threadsMs += items.length * request.key.speeds.threadsMs(request.isBatch);
-    for (const { waiting, key, isBatch } of requests)
-      backlog.waitingMs += waiting.length * key.speeds.threadsMs(isBatch);
-    return backlog;
-  }
-
-  /** Each request in progress occupies the part of the prover that its key and size call for. */
-  #updateSlots(): void {
-    const { threads } = this.#context.scheduler;
-    let occupied = 0;
-    for (const request of this.#requests) {
-      const { key, itemsRead, isBatch } = request;
-      const size = Math.max(1, itemsRead);
-      const held = this.#isForced
-        ? Math.ceil((3 * key.speeds.fullCount) / size)
-        : key.speeds.slotsBeyondThreads(size, isBatch);
-      occupied += 1 / (threads + (this.#isOnGpu(request) ? held : 0));
-    }
-    if (occupied > 0) this.slots = Math.round(this.#requests.size / occupied);
+  /** Returns whether the GPU takes the request's proofs at present. It takes none while it loads a key. */
+  #isOnGpu({ key, avoidsGpu }: Request): boolean {
+    return !avoidsGpu && this.#isInUse(key) && this.#due.size === 0;
   }
 
   // The threads
 
-  /** Starts a run if the threads have room. An owner that has no run goes first, and may use the spare thread. */
+  #isForThreads(request: Request): boolean {
+    if (this.#isForced) return request.avoidsGpu || this.#hasMiscalculated;
+    return !(this.#isOnGpu(request) && request.key.rate.provesAlone);
+  }
+
+  /**
+   * Starts a run if a thread is idle. An owner that has no run goes first. If the GPU cannot serve that owner, its run
+   * need not wait for the GPU's witnesses and blinding, and may use the spare thread.
+   */
   #startRun(): boolean {
     const { threads, jobsMax } = this.#context.scheduler;
     // Other work does not wait here for a long batch, because the scheduler makes that take turns.
-    const runs = [...this.#runs].filter(({ request }) => request.itemsRead < BATCH_WINDOW);
-    if (runs.length >= jobsMax) return false;
-    // As in the `wasm` backend, a batch runs an untrusted calculator on one thread at a time.
-    const serving = [...this.#runs].filter(({ request, isOpen }) => isOpen || request.circuit.witnessLimits);
-    const served = new Set(serving.map(({ request }) => request));
-    const requests = this.#withWaiting().filter(
-      (request) => !served.has(request) && !(this.#isForced && this.#mayUseGpu(request)),
-    );
-    const owners = new Set(runs.map(({ request }) => request.options.owner));
-    const first = requests.find(({ options }) => !owners.has(options.owner));
-    if (first === undefined && runs.length + this.#assisting >= threads) return false;
-    // The rest of a batch that the GPU has begun may be too short to share much work.
-    const request = first ?? requests.find(({ itemsOnGpu }) => itemsOnGpu === 0) ?? requests[0];
+    const running = [...this.#runs.keys()].filter(({ isLong }) => !isLong);
+    if (running.length >= jobsMax) return false;
+    const isThreadIdle = running.length + this.#assisting < threads;
+    const owners = new Set(running.map(({ options }) => options.owner));
+    const requests = [...this.#waiting].filter((each) => this.#isForThreads(each) && !this.#runs.has(each));
+    const first = requests.find((each) => !owners.has(each.options.owner) && (isThreadIdle || !this.#isOnGpu(each)));
+    const request = first ?? (isThreadIdle ? requests[0] : undefined);
     if (request === undefined) return false;
-    if (first === undefined && runs.length * this.#threadsPerProof(request) >= threads) return false;
-    const run: Run = { request, items: this.#takeForThreads(request), isOpen: true, stop: new AbortController() };
-    request.hasStarted = true;
-    run.ended = this.#run(run);
+    const run: Work = { stop: new AbortController() };
+    this.#runs.set(request, run);
+    run.ended = this.#run(request, run.stop.signal);
     return true;
   }
 
-  #threadsPerProof(request: Request): number {
-    return this.#isOnGpu(request) ? request.key.speeds.threadsPerProof(request.isBatch) : 1;
-  }
-
-  /** Removes the next items for the threads from a request. They leave the GPU its part, if it has or may soon have one. */
-  #takeForThreads(request: Request): Item[] {
-    const { waiting, key } = request;
-    const isShared = this.#mayUseGpu(request) && (key.prepared !== undefined || this.#due.has(key));
-    return waiting.splice(
-      0,
-      Math.min(BATCH_WINDOW, isShared ? key.speeds.countForThreads(waiting.length) : BATCH_WINDOW),
-    );
-  }
-
-  async #run(run: Run): Promise<void> {
-    const { request, items } = run;
-    const { circuit, options, single, key, isBatch } = request;
-    const { signal } = run.stop;
+  async #run(request: Request, signal: AbortSignal): Promise<void> {
+    const { circuit, options, single, key } = request;
+    const { threads } = this.#context.scheduler;
     const startedAtMs = performance.now();
-    const sharedAtMs = this.#sharedMs();
-    const hadCalls = this.#calls.size > 0;
-    let read = 0;
-    let started = 0;
-    let proved = 0;
-    let witnessMs = 0;
-    let sampleAt = this.#context.scheduler.threads;
+    // A run is short if the GPU has a part of its request, or soon will. Otherwise it goes on to the end of the batch.
+    const isShared = (): boolean => !request.avoidsGpu && (this.#isInUse(key) || this.#due.has(key));
+    const share = key.rate.runProofsMax * Math.ceil(threads / this.#requests.size);
+    const items = this.#take(request, isShared() ? Math.min(BATCH_WINDOW, share) : BATCH_WINDOW);
     let finished = 0;
-    const readMore = (): ProofInput[] => {
-      const more = read === 0 ? items : this.#takeForThreads(request);
-      if (read > 0) items.push(...more);
-      read += more.length;
-      run.isOpen = more.length > 0;
+    let hasRead = false;
+    const read = (): ProofInput[] => {
+      if (hasRead && isShared()) return [];
+      const more = hasRead ? this.#take(request, BATCH_WINDOW) : items;
+      if (hasRead) items.push(...more);
+      hasRead = true;
       return more.map(({ input }) => input);
     };
-    const onItemStart = (index: number): void => {
-      started += 1;
-      options.onItemStart?.((items[index - finished] as Item).position);
-    };
+    const onItemStart = (index: number): void => options.onItemStart?.((items[index - finished] as Item).position);
     const finish = (outcome: ProveResult | ZkraftError): void => {
       const { position, isSuspect } = items.shift() as Item;
       finished += 1;
-      this.#dispatchSoon();
       request.settle(position, outcome, startedAtMs);
       if (outcome instanceof ZkraftError) return;
       // The GPU's proof was invalid, but the input has a valid proof.
       if (isSuspect) this.#stopUsingGpu();
-      witnessMs += outcome.timings.witnessMs;
-      proved += 1;
-      const hasFailedItem = proved < finished;
-      // A run is measured at its end, and a long run also whenever it has doubled.
-      const isSampleDue = proved >= sampleAt || items.length === 0;
-      if (hasFailedItem || !isSampleDue) return;
-      sampleAt *= 2;
-      const ms = this.#sharedMs() - sharedAtMs;
-      const wasAlone = !hadCalls && ms > 0.9 * (performance.now() - startedAtMs);
-      // A started proof counts as half done.
-      const done = (proved + Math.max(proved, started)) / 2;
-      key.speeds.recordRun({ ms: ms / done, witnessMs: witnessMs / proved, isBatch, wasAlone });
+      const { witnessMs, proveMs, verifyMs } = outcome.timings;
+      const hadOneThread = this.#runs.size + this.#assisting >= threads;
+      if (hadOneThread) key.rate.recordThreadProof(witnessMs + proveMs + verifyMs);
     };
-    const source = { read: readMore, threadsPerProof: () => this.#threadsPerProof(request) };
-    this.#runs.add(run);
     try {
       if (single) finish(await this.#cpu.prove(circuit, (items[0] as Item).input, { ...single, signal }));
       else {
-        for await (const outcome of this.#cpu.proveFrom(circuit, source, { signal, onItemStart }))
+        for await (const outcome of this.#cpu.proveFrom(circuit, { read }, { signal, onItemStart }))
           finish('error' in outcome ? outcome.error : outcome.result);
       }
     } catch (error) {
       request.stop.abort(error);
     }
-    this.#sharedMs();
-    this.#runs.delete(run);
+    this.#runs.delete(request);
     this.#dispatchSoon();
-  }
-
-  /** Updates and returns the shared clock. Call this before the number of runs changes. */
-  #sharedMs(): number {
-    const { ms, atMs } = this.#shared;
-    const nowMs = performance.now();
-    this.#shared = { ms: ms + (nowMs - atMs) / Math.max(1, this.#runs.size), atMs: nowMs };
-    return this.#shared.ms;
   }
 
   // The GPU
 
-  /** Starts a call for the oldest request for which the GPU has room and is the faster side. */
-  #startCall(): boolean {
-    if (this.#due.size > 0) return false;
-    const all = this.#withWaiting();
+  /** Starts a call for the first key and owner for which the GPU has room, and moves those behind the others. */
+  #startCall(isBeforeThreads: boolean): boolean {
     const calls = [...this.#calls];
-    let requests = all.filter((request) => this.#isOnGpu(request));
-    const backlog = this.#backlogOf(all);
-    for (let first = requests[0]; first; first = requests[0]) {
-      const { key, options, isBatch } = first;
-      const isMerged = (other: Request): boolean => other.key === key && other.options.owner === options.owner;
-      const merged = requests.filter(isMerged);
-      const waiting = merged.reduce((sum, request) => sum + request.waiting.length, 0);
-      // The proofs of the next call must be able to arrive during this one, although the slots are limited.
-      const held = calls.reduce((sum, { items }) => sum + items.length, waiting);
-      // A forced GPU gets no samples, so its fixed cost, and with it the best size of a call, is unknown.
-      const countMax = this.#isForced ? key.speeds.countMax : key.speeds.fullCount;
-      const fullCount = Math.min(countMax, Math.max(SLOTS_MAX / 4, Math.ceil(held / 2)));
-      const offered = Math.min(waiting, fullCount);
-      // Another owner's call counts only once it is sent, because its calculator may be slow on purpose.
-      const ahead = calls.filter(
-        ({ gpuMs, isSent, items }) =>
-          gpuMs !== undefined && (isSent || items[0]?.request.options.owner === options.owner),
-      ).length;
-      let count = 0;
-      if (ahead < key.speeds.callsMax && calls.length < CALLS_MAX)
-        count = this.#isForced ? offered : key.speeds.countForGpu(offered, isBatch, backlog);
-      // A call that is not full waits for further proofs, for as long as that does not leave the GPU idle.
-      if (count > 0 && count < fullCount && !this.#isForced) {
-        const slackMs = backlog.gpuMs - key.speeds.leadMs;
-        clearTimeout(this.#timer);
-        if (slackMs >= 1) this.#timer = setTimeout(() => this.#dispatchSoon(), slackMs).unref();
-        if (slackMs >= 1) return false;
-        if (ahead > 1) count = 0;
-      }
-      if (count === 0) {
-        requests = requests.filter((other) => !isMerged(other));
-        continue;
+    const sent = calls.filter(({ step }) => step === 'gpu').length;
+    if (sent >= CALLS_AHEAD || calls.length >= CALLS_MAX) return false;
+    const groups = new Map<string, Request[]>();
+    for (const request of this.#waiting) {
+      if (!this.#isOnGpu(request) || request.key.rate.goesFirst !== isBeforeThreads) continue;
+      if (!groups.has(request.group)) groups.set(request.group, []);
+      groups.get(request.group)?.push(request);
+    }
+    for (const merged of groups.values()) {
+      const count = this.#countForCall(merged, calls, sent);
+      if (count === 0) continue;
+      for (const request of merged) {
+        this.#waiting.delete(request);
+        this.#waiting.add(request);
       }
       const items: Item[] = [];
-      for (const request of merged) items.push(...request.waiting.splice(0, count - items.length));
-      const call: Call = { items, gpuMs: key.speeds.callMs(items.length), isSent: false, stop: new AbortController() };
-      this.#gpuFreeAtMs = performance.now() + backlog.gpuMs + (call.gpuMs as number);
-      this.#postpone(key, DELAYS.whileUnused);
+      for (const request of merged) if (items.length < count) items.push(...this.#take(request, count - items.length));
+      const requests = new Set(items.map(({ request }) => request));
+      const [first, stop] = [merged[0] as Request, new AbortController()];
+      const call: Call = { first, items: new Set(items), requests, step: 'witness', stop };
       this.#calls.add(call);
-      call.ended = this.#call(call, first);
+      call.ended = this.#call(call);
       return true;
     }
     return false;
   }
 
-  async #call(call: Call, { key, circuit }: Request): Promise<void> {
+  /** Returns the number of proofs for the next call of requests that can be merged, or 0 if they must wait. */
+  #countForCall(merged: readonly Request[], calls: readonly Call[], sent: number): number {
+    const { key, group, options } = merged[0] as Request;
+    const proofsIn = (some: readonly Call[]): number => some.reduce((sum, { items }) => sum + items.size, 0);
+    // Another owner's call counts only once it is sent, because its calculator may be slow on purpose.
+    const generating = calls.filter(({ step, first }) => step === 'witness' && first.options.owner === options.owner);
+    const own = calls.filter(({ first }) => first.group === group);
+    const isAhead = own.some(({ step }) => step !== 'blind');
+    const needsWitnesses = key.rate.isFast && proofsIn(generating) < this.#context.scheduler.threads;
+    if (sent + generating.length >= CALLS_AHEAD && !needsWitnesses) return 0;
+    if (key.rate.isSlow && calls.some(({ step, first }) => step !== 'blind' && first.key === key)) return 0;
+    const waiting = merged.reduce((sum, request) => sum + request.waiting.length, 0);
+    // The worker's tasks are limited, so they are divided among the calls ahead and one that is being blinded.
+    const share = Math.ceil((waiting + proofsIn(own)) / (CALLS_AHEAD + 1));
+    const limit = Math.min(CALL_PROOFS_MAX, key.rate.callProofsMax, Math.floor(CALL_BYTES_MAX / key.proofBytes) || 1);
+    if (isAhead && waiting < Math.min(share, limit)) return 0;
+    // A call does not split a short batch, unless it must, because the batch would then share less work.
+    const wanted = Math.max(share, Math.min(SMALL_CALL.proofs, Math.floor(SMALL_CALL.bytes / key.proofBytes)));
+    let count = 0;
+    for (const { waiting } of merged) if (count < wanted) count += Math.min(wanted, waiting.length);
+    return Math.min(count, limit);
+  }
+
+  async #call(call: Call): Promise<void> {
     const { items, stop } = call;
+    const { key, circuit } = call.first;
     const { threads, scheduler } = this.#context;
     const startedAtMs = performance.now();
-    let beforeMs = 0;
-    let gpuMs = 0;
-    const leaveGpu = (): void => {
-      call.gpuMs = undefined;
-      this.#gpuFreeAtMs = [...this.#calls].reduce((atMs, other) => atMs + (other.gpuMs ?? 0), performance.now());
-      this.#dispatchSoon();
+    const onOutcome = (item: Item, outcome: ProveResult | ZkraftError): void => {
+      items.delete(item);
+      item.request.settle(item.position, outcome, startedAtMs);
+      if (!(outcome instanceof ZkraftError)) key.failures = 0;
     };
-    const computeMsms = async (witnesses: Uint8Array, count: number) => {
-      beforeMs = performance.now() - startedAtMs;
-      call.isSent = true;
-      enterPhase(items, 'waiting');
-      const turn = this.#sentEnded.then(() => {
-        if (this.#calls.has(call)) enterPhase(items, 'proving');
-      });
-      const computing = this.#compute(key, circuit, witnesses, count, stop.signal);
-      this.#sentEnded = Promise.allSettled([turn, computing]).then(() => {});
-      try {
-        const computed = await computing;
-        gpuMs = computed.ms;
-        return computed;
-      } catch (error) {
-        if (!stop.signal.aborted) this.#loseKey(key, circuit, error);
-        throw error;
-      } finally {
-        leaveGpu();
-        computedAtMs = performance.now();
-      }
-    };
-    let computedAtMs = startedAtMs;
-    const returned: Item[] = [];
-    enterPhase(items, 'proving');
-    for (const { request } of items) request.itemsOnGpu += 1;
+    const computeMsms = (witnesses: Uint8Array, chains: number[]) => this.#compute(call, witnesses, chains);
+    enterPhase(call, 'proving');
+    let avoidsGpu = true;
     try {
-      for (const { request, position } of items) {
-        request.hasStarted = true;
-        request.options.onItemStart?.(position);
-      }
-      const loaded = { ...circuit, prepared: key.prepared as LoadedCircuit['prepared'] };
-      // As on the threads, an untrusted calculator gets one thread for each request.
-      const calculatorsMax = circuit.witnessLimits && new Set(items.map(({ request }) => request)).size;
-      const context = { threads, calculatorsMax, track: this.#track, scheduler, circuit: loaded, computeMsms };
-      const inputs = items.map(({ input }) => input);
-      const outcomes = await proveWithGpu({ ...context, signal: stop.signal }, inputs);
-      const proved = outcomes.filter((outcome): outcome is ProveResult => outcome !== undefined && 'proof' in outcome);
-      const mean = (msOf: (result: ProveResult) => number) =>
-        proved.reduce((sum, each) => sum + msOf(each), 0) / proved.length;
-      if (proved.length > 0) {
-        key.failures = 0;
-        key.speeds.recordAssistance({
-          beforeMs,
-          afterMs: performance.now() - computedAtMs,
-          witnessMs: mean(({ timings }) => timings.witnessMs),
-          finishMs: mean(({ timings }) => timings.proveMs + timings.verifyMs) - gpuMs / proved.length,
-        });
-      }
-      for (const [i, item] of items.entries()) {
-        const { request, position } = item;
-        const outcome = outcomes[i];
-        if (outcome) request.settle(position, outcome, startedAtMs);
-        else returned.push(item);
-      }
-      const isSuspect = returned.length > 0 && (await this.#passesFullCheck(key, circuit, stop.signal));
-      for (const item of returned) {
-        item.isSuspect = isSuspect;
-        item.request.avoidsGpu = true;
-      }
+      for (const { request, position } of items) request.options.onItemStart?.(position);
+      const context = { threads, scheduler, circuit, computeMsms, onOutcome, signal: stop.signal };
+      const prepared = key.prepared as PreparedCircuit;
+      await proveWithGpu({ prepared, track: this.#track, buffers: this.#buffers, ...context }, [...items]);
+      const isSuspect = items.size > 0 && (await this.#passesFullCheck(key, circuit, stop.signal));
+      for (const item of items) item.isSuspect = isSuspect;
     } catch (error) {
-      returned.push(...items);
-      if (error !== KEY_EVICTED) for (const { request } of items) request.avoidsGpu = true;
+      avoidsGpu = error !== KEY_EVICTED && error !== GPU_LOADING;
     }
-    for (const { request } of items) request.itemsOnGpu -= 1;
-    enterPhase(returned, 'waiting');
-    for (const item of returned.reverse()) item.request.waiting.unshift(item);
+    enterPhase(call, 'waiting');
+    for (const item of [...items].reverse()) {
+      item.request.avoidsGpu ||= avoidsGpu;
+      item.request.waiting.unshift(item);
+    }
+    for (const { request } of items) this.#offer(request);
     this.#calls.delete(call);
-    leaveGpu();
+    this.#dispatchSoon();
+  }
+
+  /** Computes a call's MSMs, and measures the time from the end of the previous call. Throws if it has no result. */
+  async #compute(call: Call, witnesses: Uint8Array, chains: number[]): Promise<{ msms: Uint8Array; ms: number }> {
+    const { key, circuit } = call.first;
+    const { signal } = call.stop;
+    if (this.#isPreparing) throw GPU_LOADING;
+    call.step = 'gpu';
+    this.#dispatchSoon();
+    enterPhase(call, 'waiting');
+    const turn = this.#sentEnded.then(() => {
+      if (this.#calls.has(call)) enterPhase(call, 'proving');
+    });
+    const sentAtMs = performance.now();
+    const computing = this.#gpu.computeMsms(circuit.digest, witnesses, chains, signal);
+    this.#sentEnded = Promise.allSettled([turn, computing]).then(() => {});
+    try {
+      const computed = await computing;
+      if (computed === undefined) throw KEY_EVICTED;
+      const nowMs = performance.now();
+      const ms = nowMs - Math.max(sentAtMs, this.#gpuEndedAtMs);
+      // An emulated GPU can keep many CPUs busy. `cpuMs` also covers the time in which the call waited for others.
+      const cpus = computed.cpuMs / Math.max(1, nowMs - sentAtMs);
+      key.rate.recordCall(call.items.size, ms * Math.max(1, cpus), nowMs);
+      return { msms: computed.msms, ms };
+    } catch (error) {
+      if (!signal.aborted) this.#loseKey(key, circuit, error);
+      throw error;
+    } finally {
+      this.#gpuEndedAtMs = performance.now();
+      call.step = 'blind';
+      this.#dispatchSoon();
+    }
   }
 
   /**
@@ -609,20 +556,9 @@ export class SharedQueue {
     });
   };
 
-  /** Computes MSMs, and measures the time from the end of the previous call. Throws `KEY_EVICTED` or the GPU's error. */
-  async #compute(key: Key, { digest }: SharedCircuit, witnesses: Uint8Array, count: number, signal: AbortSignal) {
-    const sentAtMs = performance.now();
-    const computed = await this.#gpu.computeMsms(digest, witnesses, count, signal);
-    const ms = performance.now() - Math.max(sentAtMs, this.#gpuEndedAtMs);
-    this.#gpuEndedAtMs = performance.now();
-    if (computed === undefined) throw KEY_EVICTED;
-    key.speeds.recordCall(count, ms, computed.cpuMs);
-    return { msms: computed.msms, ms };
-  }
-
   #isDue(key: Key): boolean {
-    if (this.#hasMiscalculated || this.#closing.signal.aborted) return false;
-    return this.#isForced ? key.prepared === undefined : performance.now() >= key.dueAtMs;
+    if (key.prepared !== undefined || this.#hasMiscalculated || this.#closing.signal.aborted) return false;
+    return this.#isForced || (!this.#gpu.isSoftware && key.rate.isUsed && performance.now() >= key.dueAtMs);
   }
 
   #markDue(key: Key, circuit: SharedCircuit): void {
@@ -630,14 +566,10 @@ export class SharedQueue {
     this.#dispatchSoon();
   }
 
-  #postpone(key: Key, { ms, times }: (typeof DELAYS)['afterLoss'], factor = 1): void {
-    key.dueAtMs = performance.now() + factor * Math.max(ms, times * key.preparationMs);
-  }
-
-  /** Loads and measures the next key that is due. Meanwhile, the threads prove. */
+  /** Loads the next key that is due. Meanwhile, the threads prove. */
   #startPreparing(): void {
     if (this.#due.size === 0) {
-      const request = this.#withWaiting().find((each) => this.#mayUseGpu(each) && this.#isDue(each.key));
+      const request = [...this.#waiting].find(({ key, avoidsGpu }) => !avoidsGpu && this.#isDue(key));
       if (request) this.#markDue(request.key, request.circuit);
     }
     const [next] = this.#due;
@@ -656,7 +588,6 @@ export class SharedQueue {
   async #prepare(key: Key, circuit: SharedCircuit): Promise<void> {
     const { signal } = this.#closing;
     const startedAtMs = performance.now();
-    const sample = (count: number) => sampleWitnesses(circuit.key.header.wires, count);
     // The threads report an invalid key to the requests.
     const prepared = await this.#cpu
       .withKey(circuit, { signal, isAssist: true }, async (loading) => (await loading).circuit)
@@ -664,20 +595,13 @@ export class SharedQueue {
     if (prepared === undefined) return;
     try {
       await this.#gpu.loadKey(circuit, signal);
-      this.#gpuEndedAtMs = performance.now();
-      key.speeds.forgetAssistance();
-      if (!this.#isForced) {
-        // The first call also compiles the shaders.
-        if (key.prepared === undefined) await this.#gpu.computeMsms(circuit.digest, sample(1), 1, signal);
-        const { ms } = await this.#compute(key, circuit, sample(1), 1, signal);
-        const count = Math.min(key.speeds.countMax, Math.max(2, Math.min(16, Math.floor(SAMPLE_MS / ms))));
-        if (count > 1) await this.#compute(key, circuit, sample(count), count, signal);
-      }
+      // The first call compiles the shaders, for which no task should wait.
+      const zeros = new Uint8Array(new SharedArrayBuffer(32 * circuit.key.header.wires));
+      if (!this.#isForced) await this.#gpu.computeMsms(circuit.digest, zeros, [1], signal);
       key.prepared = prepared;
-      key.preparationMs = Math.max(key.preparationMs, performance.now() - startedAtMs);
-      this.#postpone(key, DELAYS.whileUnused);
+      key.loadMs = Math.max(key.loadMs, performance.now() - startedAtMs);
     } catch (error) {
-      key.preparationMs = Math.max(key.preparationMs, performance.now() - startedAtMs);
+      key.loadMs = Math.max(key.loadMs, performance.now() - startedAtMs);
       this.#loseKey(key, circuit, error);
     }
   }
@@ -688,7 +612,8 @@ export class SharedQueue {
     const isRepeated = key.prepared === undefined && !this.#due.has(key);
     if (reason !== KEY_EVICTED && !isRepeated) key.failures += 1;
     key.prepared = undefined;
-    this.#postpone(key, DELAYS.afterLoss, 2 ** Math.min(DOUBLINGS_MAX, Math.max(0, key.failures - 1)));
+    const factor = 2 ** Math.min(RELOAD.doublings, Math.max(0, key.failures - 1));
+    key.dueAtMs = performance.now() + factor * Math.max(RELOAD.ms, RELOAD.times * key.loadMs);
     if (reason === KEY_EVICTED) return;
     // Requests that must use the GPU would otherwise try it again without end.
     if (this.#isForced) for (const request of this.#requests) request.avoidsGpu ||= request.key === key;
@@ -711,10 +636,12 @@ export class SharedQueue {
   }
 }
 
-function enterPhase(items: readonly Item[], phase: 'waiting' | 'proving'): void {
-  for (const { request } of items) request.single?.timer.enter(phase);
+function enterPhase({ requests }: Call, phase: 'waiting' | 'proving'): void {
+  for (const { single } of requests) single?.timer.enter(phase);
 }
 
+const REQUEST_ENDED = Symbol('the caller has stopped reading outcomes');
+const GPU_LOADING = Symbol('the call would wait for the load of a key');
 /** Reasons for losing a key that are not the GPU's fault. */
 const KEY_EVICTED = Symbol('the GPU has made room for another key, or its process has restarted');
 const KEY_INVALID = Symbol('the threads could not load the key, or have refused it');

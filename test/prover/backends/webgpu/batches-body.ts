@@ -48,7 +48,11 @@ export class KillableGpu implements MsmDevice {
 
   readonly computeMsms: MsmDevice['computeMsms'] = async (...work) => {
     const over = new AbortController();
-    if (this.kills > 0) void this.#kill(work[2], over.signal);
+    if (this.kills > 0)
+      void this.#kill(
+        work[2].reduce((sum, length) => sum + length),
+        over.signal,
+      );
     const result = await deviceOf(this.#gpu)
       .computeMsms(...work)
       .finally(() => over.abort());

@@ -12,7 +12,6 @@ import type { BinaryFile } from '../../../formats/index.ts';
 import type { PackedError } from '../../../threads/stacks.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
-import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
 import type { GroupName } from '../wgsl/curve.ts';
 
@@ -86,8 +85,8 @@ interface KeyCalls {
    * null if the proving key is not in GPU memory.
    */
   readonly msm: {
-    readonly args: { readonly digest: string };
-    readonly result: (KeyMsms & { readonly cpuMs: number }) | null;
+    readonly args: { readonly digest: string; readonly chains: readonly number[] };
+    readonly result: { readonly msms: Uint8Array; readonly cpuMs: number } | null;
   };
 }
 
