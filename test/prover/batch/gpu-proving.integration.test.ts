@@ -102,6 +102,21 @@ describe('the webgpu backend', () => {
     await prover.close();
   });
 
+  it('the threads wipe the witnesses of a call', async () => {
+    await start();
+    const sent: Uint8Array[] = [];
+    const { computeMsms } = gpu;
+    Object.assign(gpu, {
+      computeMsms(...call: Parameters<typeof computeMsms>) {
+        if (call[1].some((byte) => byte !== 0)) sent.push(call[1]);
+        return computeMsms(...call);
+      },
+    });
+    assert.equal(count(await proveSquares(prover, 70), 'webgpu'), 70);
+    assert.deepEqual(sent, [new Uint8Array(70 * 3 * 32)]);
+    await prover.close();
+  });
+
   it('the CPU finishes a batch if the GPU fails on the first request or on a later one', async () => {
     for (const successes of [0, 1]) {
       await start();

@@ -106,9 +106,8 @@ export async function proveWithGpu<Item extends { readonly input: ProofInput; re
     const inputs = slice.map(({ input }) => input);
     const target = part(i * sliceItems, slice.length);
     const call = { kind: 'witness-slice', circuit: calculator, inputs, target } as const;
-    return scheduler.run(circuit, { signal, accepted: true, isAssist: true }, () =>
-      track(runUntilReleased(threads, call, limits)),
-    );
+    const generate = () => runUntilReleased(threads, call, limits);
+    return track(scheduler.run(circuit, { signal, accepted: true, isAssist: true }, generate));
   });
   let blinding: Promise<void>[] = [];
   try {

@@ -1,257 +1,422 @@
-/** Tests how the GPU and the threads share work, on a simulated host. throughput.nightly.test.ts measures more hosts. */
+/**
+ * Tests how the GPU and the threads share work. Both are fakes that answer at once unless a test holds them, and the
+ * clock moves only when a test or the fake GPU moves it.
+ */
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ZkraftError } from '../../../../src/common/index.ts';
-import type { ProveOptions } from '../../../../src/prover/types.ts';
-import { inputOf } from '../model-threads.ts';
-import { type HostShape, MERKLE, SimulatedHost } from './simulated-host.ts';
+import type { ProofInput } from '../../../../src/prover/backends/proof-steps.ts';
+import { Scheduler } from '../../../../src/prover/backends/scheduler.ts';
+import type { SharedCircuit } from '../../../../src/prover/backends/shared-circuits.ts';
+import type { WasmBackend } from '../../../../src/prover/backends/wasm/backend.ts';
+import { type AssistedCalls, wipe } from '../../../../src/prover/backends/webgpu/assist-calls.ts';
+import { WebGpuBackend } from '../../../../src/prover/backends/webgpu/backend.ts';
+import type { MsmDevice } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
+import { MSM_RESULT_BYTES } from '../../../../src/prover/backends/webgpu/groth16/msm-result.ts';
+import type { QueueContext } from '../../../../src/prover/backends/webgpu/shared-queue.ts';
+import { unlessAborted } from '../../../../src/prover/threads/executor.ts';
+import type { Call, CallOptions } from '../../../../src/prover/threads/index.ts';
+import { packError } from '../../../../src/prover/threads/stacks.ts';
+import type { BatchOptions, ProveOptions } from '../../../../src/prover/types.ts';
+import { until } from '../../../support/polling.ts';
+import { inputOf, modelCircuit } from '../model-threads.ts';
 
-/** Two threads end a lone proof in about 100 ms, and make 10 proofs in a second. */
-const TWO_THREADS = { threads: 2, costs: MERKLE };
+/** One thread takes about 75 ms for a proof of this size, both by the queue's estimate and by the fake's timings. */
+const WIRES = 2 ** 13;
+const TIMINGS = { queueMs: 0, witnessMs: 1, proveMs: 72, verifyMs: 2 };
+const circuitNamed = (digest: string): SharedCircuit => modelCircuit(digest, { domainSize: WIRES });
+const [CIRCUIT, OTHER] = [circuitNamed('circuit'), circuitNamed('other')];
+const idOf = (input: ProofInput): string => String('signals' in input && input.signals.id);
+const countOf = (list: readonly string[], name: string): number => list.filter((each) => each === name).length;
 
-/** Returns a host that has measured its GPU, and its threads with and without a backlog. */
-async function warmHost(t: TestContext, shape: Partial<HostShape>, settings = {}): Promise<SimulatedHost> {
-  const host = new SimulatedHost(t, { ...TWO_THREADS, ...shape }, settings);
-  await host.warm();
-  await host.simulate(burst(host, 'warm-up', 2));
-  await host.simulate(host.prove('lone warm-up'));
-  host.gpuCalls.length = 0;
-  return host;
+async function settle(): Promise<void> {
+  for (let turn = 0; turn < 20; turn++) await nextTurn();
 }
 
-const burst = (host: SimulatedHost, name: string, length: number, options = (_: number): ProveOptions => ({})) =>
-  Promise.all(Array.from({ length }, async (_, i) => (await host.prove(`${name} ${i}`, options(i))).backend));
+type Step = 'load' | 'witness' | 'gpu' | 'blind' | 'run';
 
-async function inTurn(host: SimulatedHost, length: number): Promise<string[]> {
-  const backends = [];
-  while (backends.length < length) backends.push((await host.simulate(host.prove('lone'))).backend);
-  return backends;
-}
+class Host {
+  readonly backend: WebGpuBackend;
+  readonly warnings: string[] = [];
+  /** The calls that the GPU has received, apart from the one that follows a load. */
+  readonly calls: { ids: string[]; chains: readonly number[]; witnesses: Uint8Array }[] = [];
+  /** The steps that have started, each with the ID of its first input. */
+  readonly steps: string[] = [];
+  nowMs = 0;
+  /** The GPU's time for a proof, and the number of CPUs that its process uses. */
+  gpuMs = 0.1;
+  gpuCpus = 0;
+  keysMax = 8;
+  onCall = (): void => {};
+  readonly #keys: string[] = [];
+  readonly #ids: string[] = [];
+  readonly #holds = new Map<string, Promise<void>>();
 
-const countOf = (backends: readonly string[], name: string): number => backends.filter((each) => each === name).length;
-
-describe('a lone task', () => {
-  for (const [threads, latencyMs, gpuMs, faster] of [
-    [2, 30, 10, 'webgpu'],
-    [2, 30, 100, 'wasm'],
-    [16, 30, 1, 'webgpu'],
-    // This GPU makes more proofs per second than the threads, but its latency exceeds their time for one proof.
-    [16, 80, 1, 'wasm'],
-  ] as const) {
-    it(`goes to ${faster} with ${threads} threads and a GPU that takes ${latencyMs} + ${gpuMs} ms`, async (t) => {
-      assert.deepEqual(await inTurn(await warmHost(t, { threads, latencyMs, gpuMs }), 10), Array(10).fill(faster));
-    });
+  constructor(t: TestContext, { threads = 2, isSoftware = false, forceGpu = false, queueMax = 1_024 } = {}) {
+    performance.now = () => this.nowMs;
+    t.after(() => Reflect.deleteProperty(performance, 'now'));
+    const pool = { threads, run: this.#assist } as unknown as QueueContext['threads'];
+    const scheduler = new Scheduler(pool, { queueMax, memoryBytesMax: 2 ** 38, hasSpareThread: true });
+    const settings = { forceGpu, queueMax, onWarning: (message: string) => void this.warnings.push(message) };
+    this.backend = new WebGpuBackend({ ...this.#gpu, isSoftware }, this.#cpu, { threads: pool, scheduler, settings });
+    t.after(() => this.backend.close());
   }
 
-  it('returns to the threads when they have become the faster side', async (t) => {
-    const host = await warmHost(t, { gpuMs: 10 });
-    host.shape = { ...host.shape, costs: { ...MERKLE, singleMs: 40 } };
-    assert.deepEqual((await inTurn(host, 70)).slice(-5), Array(5).fill('wasm'));
-  });
+  /** Returns a host whose GPU has loaded the key and ended its first call. */
+  static async warm(
+    t: TestContext,
+    { gpuMs = 0.1, ...options }: ConstructorParameters<typeof Host>[1] & { gpuMs?: number } = {},
+  ) {
+    const host = Object.assign(new Host(t, options), { gpuMs });
+    await host.backend.warm(CIRCUIT, {});
+    await host.prove('warm-up');
+    host.calls.length = 0;
+    host.steps.length = 0;
+    return host;
+  }
 
-  it('goes to a GPU that was slow when it was first measured, once it has been measured again', async (t) => {
-    const host = await warmHost(t, { gpuMs: 300 });
-    host.shape = { ...host.shape, gpuMs: 10 };
-    assert.deepEqual(await inTurn(host, 1), ['wasm']);
-    await host.simulate(host.sleep(300_000));
-    assert.equal((await inTurn(host, 6)).at(-1), 'webgpu');
-  });
+  /** Holds every step of a kind, or only that for one ID, until the returned function is called. */
+  hold(step: Step | `${Step} ${string}`): () => void {
+    let release = (): void => {};
+    this.#holds.set(step, new Promise((resolve) => (release = resolve)));
+    return release;
+  }
 
-  it('goes to the GPU again after the threads were very slow to blind its proofs', async (t) => {
-    const host = await warmHost(t, { gpuMs: 10 });
-    host.onGpuCall = () => (host.shape = { ...host.shape, costs: { ...MERKLE, finishMs: 2_000 } });
-    while ((await inTurn(host, 1))[0] === 'webgpu') host.shape = { ...host.shape, costs: MERKLE };
-    host.onGpuCall = () => {};
-    await host.simulate(host.sleep(300_000));
-    assert.equal((await inTurn(host, 6)).at(-1), 'webgpu');
-  });
+  started(step: Step): number {
+    return this.steps.filter((each) => each.startsWith(step)).length;
+  }
 
-  it('does not wait for the end of long batches, which stop when they are cancelled', async (t) => {
-    const host = await warmHost(t, { gpuMs: 5_000 });
-    const [stop, inputs] = [new AbortController(), Array.from({ length: 1_000 }, () => inputOf('item'))];
-    let started = 0;
-    const options = { signal: stop.signal, onItemStart: () => started++ };
-    const batches = [0, 1].map(() =>
-      host.backend.proveBatch(host.circuit, inputs, options)[Symbol.asyncIterator]().next(),
+  /** Proves a single task, checks that the result is that task's, and returns its backend. */
+  async prove(id: string, options: ProveOptions = {}, circuit = CIRCUIT): Promise<string> {
+    const { publicSignals, backend } = await this.backend.prove(circuit, inputOf(id), { timeoutMs: 1e9, ...options });
+    assert.deepEqual(publicSignals, [id]);
+    return backend;
+  }
+
+  burst(name: string, length: number, options: ProveOptions = {}): Promise<string[]> {
+    return Promise.all(Array.from({ length }, (_, i) => this.prove(`${name}${i}`, options)));
+  }
+
+  /** Proves a batch, and returns the backend or the error code of each item. */
+  async batch(items: readonly string[], options: BatchOptions = {}, circuit = CIRCUIT): Promise<string[]> {
+    const ends: string[] = [];
+    for await (const item of this.backend.proveBatch(circuit, items.map(inputOf), options)) {
+      if ('result' in item) assert.deepEqual(item.result.publicSignals, [items[ends.length]]);
+      ends.push('result' in item ? item.result.backend : item.error.code);
+    }
+    return ends;
+  }
+
+  async #step(step: Step, id: string | undefined, signal?: AbortSignal): Promise<void> {
+    this.steps.push(`${step} ${id}`);
+    await unlessAborted(this.#holds.get(`${step} ${id}`) ?? this.#holds.get(step) ?? nextTurn(), signal);
+  }
+
+  /** A fake witness and its MSM results start with the index of its ID, plus 1. */
+  #idAt(bytes: Uint8Array, at: number): string | undefined {
+    return this.#ids[new DataView(bytes.buffer).getUint32(bytes.byteOffset + at) - 1];
+  }
+
+  readonly #assist = async (call: Call<AssistedCalls>, { signal, onReleased }: CallOptions): Promise<unknown> => {
+    if (call.kind === 'blind-slice') {
+      await this.#step('blind', call.items[0]?.publicSignals[0], signal);
+      wipe(call.witnesses);
+      const isValid = (i: number) => this.#idAt(call.msms, i * MSM_RESULT_BYTES) === call.items[i]?.publicSignals[0];
+      return call.items.map((item, i) => (isValid(i) ? { ...TIMINGS, ...item } : undefined));
+    }
+    assert.ok(call.kind === 'witness-slice');
+    const ids = call.inputs.map(idOf);
+    await this.#step('witness', ids[0], signal).finally(onReleased);
+    for (const [i, id] of ids.filter((id) => id !== 'bad').entries())
+      new DataView(call.target.buffer).setUint32(call.target.byteOffset + 32 * WIRES * i, this.#ids.push(id));
+    const error = new ZkraftError('invalid_input', 'injected bad input');
+    return ids.map((id) => (id === 'bad' ? { error: packError(error) } : { publicSignals: [id], witnessMs: 1 }));
+  };
+
+  readonly #proveOnThread = async (input: ProofInput, signal?: AbortSignal) => {
+    await this.#step('run', idOf(input), signal);
+    return { publicSignals: [idOf(input)], backend: 'wasm', timings: TIMINGS };
+  };
+
+  async *#proveFrom(read: () => ProofInput[], signal?: AbortSignal) {
+    for (let inputs = read(); inputs.length > 0; inputs = read())
+      for (const input of inputs) yield { result: await this.#proveOnThread(input, signal) };
+  }
+
+  readonly #cpu = {
+    loadedCircuits: [CIRCUIT.digest, OTHER.digest],
+    warm: async () => {},
+    withKey: async () => ({}),
+    prove: (_: unknown, input: ProofInput, { signal }: ProveOptions) => this.#proveOnThread(input, signal),
+    proveFrom: (_: unknown, { read }: { read: () => ProofInput[] }, { signal }: BatchOptions) =>
+      this.#proveFrom(read, signal),
+  } as unknown as WasmBackend;
+
+  readonly #gpu: MsmDevice = {
+    name: 'fake',
+    loadKey: async ({ digest }) => {
+      await this.#step('load', digest);
+      if (!this.#keys.includes(digest) && this.#keys.push(digest) > this.keysMax) this.#keys.shift();
+    },
+    computeMsms: async (digest, witnesses, chains, signal) => {
+      if (!this.#keys.includes(digest)) return undefined;
+      const count = witnesses.length / (32 * WIRES);
+      const msms = new Uint8Array(count * MSM_RESULT_BYTES);
+      const ids = Array.from({ length: count }, (_, i) => {
+        msms.set(witnesses.subarray(32 * WIRES * i, 32 * WIRES * i + 4), i * MSM_RESULT_BYTES);
+        return this.#idAt(witnesses, 32 * WIRES * i) ?? [];
+      }).flat();
+      if (ids.length > 0) {
+        this.calls.push({ ids, chains, witnesses });
+        await this.#step('gpu', ids[0], signal);
+        this.nowMs += count * this.gpuMs;
+      }
+      this.onCall();
+      return { msms, cpuMs: this.gpuCpus * count * this.gpuMs };
+    },
+    close: async () => {},
+  };
+}
+
+const named = (name: string, length: number): string[] => Array.from({ length }, (_, i) => `${name}${i}`);
+const chunks = (host: Host, count: number, options: BatchOptions = {}): Promise<string[]> =>
+  Promise.all(named(`${options.owner ?? ''}c`, count).map((name) => host.batch(named(`${name}.`, 16), options))).then(
+    (ends) => ends.flat(),
+  );
+
+describe('the division of work', () => {
+  it('gives a far faster GPU three calls of whole chunks at a time, and the threads only assist', async (t) => {
+    const host = await Host.warm(t, { threads: 16 });
+    const release = host.hold('gpu');
+    const proving = chunks(host, 60);
+    await settle();
+    assert.deepEqual(
+      host.calls.map(({ chains }) => chains),
+      Array(3).fill(Array(15).fill(16)),
     );
-    await host.simulate(Promise.all(batches).then(() => host.prove('single')));
-    assert.ok(started < 200, `${started} items have started`);
-    stop.abort();
-    const startedBefore = started;
-    await host.simulate(host.sleep(10_000));
-    assert.equal(started, startedBefore);
+    release();
+    assert.equal(countOf(await proving, 'webgpu'), 960);
   });
 
-  it('does not wait while the GPU loads its key', async (t) => {
-    const host = new SimulatedHost(t, { ...TWO_THREADS, gpuMs: 1 });
-    assert.deepEqual(await inTurn(host, 3), Array(3).fill('wasm'));
-    assert.ok(host.nowMs < 1_000 && host.keyLoads === 1);
+  it('lets the threads prove beside a GPU of similar speed, but only when no witness waits', async (t) => {
+    const host = await Host.warm(t, { gpuMs: 20 });
+    const [releaseWitnesses, releaseGpu] = [host.hold('witness'), host.hold('gpu')];
+    const proving = chunks(host, 10);
+    await settle();
+    assert.equal(host.started('run'), 0);
+    releaseWitnesses();
+    await until(() => host.started('run') > 20);
+    releaseGpu();
+    assert.ok(countOf(await proving, 'webgpu') >= 45);
   });
-});
 
-describe('a backlog', () => {
-  for (const size of [1, 16]) {
-    it(`of assignments with ${size} tasks runs at 85% of the sum of two equal speeds`, async (t) => {
-      const eachMs = (MERKLE.singleMs + (size - 1) * MERKLE.itemMs) / size / 2;
-      const host = await warmHost(t, { gpuMs: eachMs });
-      // Results arrive in bursts, which move the rate of ten seconds by up to a tenth.
-      const { perSecond, gpuShare } = await host.simulate(host.backlog(size, 4_000, 34_000));
-      assert.ok(perSecond >= (0.85 * 2_000) / eachMs, `${perSecond} proofs/s`);
-      assert.ok(gpuShare > 0.4 && gpuShare < 0.6, `${gpuShare}`);
-      // The simulated times vary, so a single call can be late.
-      const late = host.gpuCalls.slice(5, -5).filter(({ wasBusy }) => !wasBusy);
-      assert.ok(late.length <= 1, 'each call must arrive during the previous one');
+  it('gives a GPU that is slower than all threads only the tasks for which they have no room', async (t) => {
+    const host = await Host.warm(t, { gpuMs: 50 });
+    await chunks(host, 4);
+    assert.deepEqual(await host.burst('task', 4), ['wasm', 'wasm', 'webgpu', 'webgpu']);
+  });
+
+  for (const [name, gpu] of [
+    ['is slower than one thread', { gpuMs: 400, gpuCpus: 0 }],
+    ['takes as much CPU time as a thread', { gpuMs: 10, gpuCpus: 40 }],
+  ] as const) {
+    it(`leaves a GPU unused that ${name}, and tries it again later`, async (t) => {
+      const host = Object.assign(new Host(t), gpu);
+      await host.backend.warm(CIRCUIT, {});
+      assert.equal(countOf(await chunks(host, 10), 'webgpu'), 4);
+      assert.deepEqual([countOf(await chunks(host, 10), 'webgpu'), host.backend.slots], [0, 2]);
+      Object.assign(host, { gpuMs: 0.1, gpuCpus: 0, nowMs: 600_000 });
+      await host.prove('trial');
+      assert.equal(countOf(await chunks(host, 10), 'webgpu'), 160);
     });
   }
 
-  it('does not starve a proof on the threads, although the GPU always needs them for witnesses', async (t) => {
-    const host = new SimulatedHost(t, { threads: 1, gpuMs: 1, costs: { ...MERKLE, wires: 100, witnessMs: 20 } });
-    await host.warm();
-    await host.simulate(host.backlog(1, 0, 60_000));
-    assert.ok(host.longestWaitMs < 20_000, `${host.longestWaitMs} ms`);
+  it('loads no key into a software adapter, unless the GPU is forced', async (t) => {
+    for (const forceGpu of [false, true]) {
+      const host = await Host.warm(t, { isSoftware: true, forceGpu });
+      assert.equal(countOf(await chunks(host, 4), 'webgpu'), forceGpu ? 64 : 0);
+      await host.backend.warm(OTHER, {});
+      assert.equal(host.started('load'), Number(forceGpu));
+    }
   });
 
-  it('gives nothing to a GPU that saves little CPU time, and needs no further slots', async (t) => {
-    // By its speed alone, this GPU would add a third.
-    const host = await warmHost(t, { gpuMs: 300, driverLoad: 0.5 });
-    const { gpuShare, slots } = await host.simulate(host.backlog(1, 0, 5_000));
-    assert.deepEqual([gpuShare, slots], [0, 2]);
-    assert.equal(countOf(await host.simulate(burst(host, 'task', 40)), 'webgpu'), 0);
+  it('lets no task wait while the GPU loads a key', async (t) => {
+    const host = await Host.warm(t);
+    const [releaseWitness] = [host.hold('witness'), host.hold('load')];
+    const early = host.prove('early');
+    await settle();
+    assert.equal(await host.prove('new key', {}, OTHER), 'wasm');
+    assert.equal(await host.prove('loaded key'), 'wasm');
+    releaseWitness();
+    assert.deepEqual([await early, host.started('load')], ['wasm', 1]);
   });
 
-  it('needs fewer slots again when the GPU has failed', async (t) => {
-    const host = await warmHost(t, { gpuMs: 50 });
-    assert.ok((await host.simulate(host.backlog(1, 0, 2_000))).slots > 10);
-    host.onGpuCall = () => assert.fail('injected failure');
-    assert.equal((await host.simulate(host.backlog(1, 0, 8_000))).slots, 2);
+  it('asks for slots that allow chunks of 16 after batches, more for single tasks, and none for a failed GPU', async (t) => {
+    const host = await Host.warm(t, { threads: 16 });
+    assert.equal(host.backend.slots, 244);
+    await host.batch(named('short', 4));
+    assert.equal(host.backend.slots, 60);
+    host.onCall = () => assert.fail('injected failure');
+    await host.prove('task');
+    assert.equal(host.backend.slots, 16);
   });
 
   it('does not keep the task of another owner from the spare thread', async (t) => {
-    const host = await warmHost(t, { gpuMs: 5_000 });
-    const many = burst(host, 'many', 20, () => ({ owner: 'many' }));
-    const startMs = host.nowMs;
-    await host.simulate(host.sleep(10).then(() => host.prove('one', { owner: 'one' })));
-    assert.ok(host.nowMs - startMs < 3 * MERKLE.singleMs);
-    await host.simulate(many);
+    const host = await Host.warm(t, { isSoftware: true });
+    const release = host.hold('run');
+    const proving = [host.burst('many', 20, { owner: 'many' }), host.prove('one', { owner: 'one' })];
+    await settle();
+    assert.ok(host.steps.includes('run one'));
+    proving.push(host.prove('late', { owner: 'late' }));
+    await settle();
+    assert.deepEqual(host.steps, ['run many0', 'run one', 'run late']);
+    release();
+    await Promise.all(proving);
+  });
+
+  it('does not let a task wait for the end of long batches, which stop when they are cancelled', async (t) => {
+    const host = await Host.warm(t, { isSoftware: true });
+    const stop = new AbortController();
+    for (const name of ['a', 'b']) host.hold(`run ${name}5`);
+    const batches = ['a', 'b'].map((name) => host.batch(named(name, 1_000), { signal: stop.signal }));
+    await settle();
+    assert.equal(await host.prove('single'), 'wasm');
+    stop.abort();
+    await Promise.all(batches.map((batch) => assert.rejects(batch, { code: 'prover_aborted' })));
+    assert.equal(host.started('run'), 13);
   });
 
   it('is bounded by queueMax', async (t) => {
-    const host = await warmHost(t, { gpuMs: 5_000 }, { queueMax: 3 });
-    const ends = await host.simulate(Promise.allSettled(Array.from({ length: 7 }, (_, i) => host.prove(`task ${i}`))));
+    const host = await Host.warm(t, { isSoftware: true, queueMax: 3 });
+    const ends = await Promise.allSettled(named('task', 7).map((id) => host.prove(id)));
     const codes = ends.map((end) => (end.status === 'rejected' ? end.reason.code : 'proved'));
     assert.deepEqual(codes, [...Array(5).fill('proved'), 'overloaded', 'overloaded']);
   });
 });
 
 describe('a GPU call', () => {
-  it('merges 16 single tasks, but never those of two owners or two keys', async (t) => {
-    const host = await warmHost(t, { gpuMs: 1 });
-    await host.simulate(burst(host, 'task', 16));
-    assert.deepEqual(
-      host.gpuCalls.map(({ ids }) => ids.length),
-      [16],
-    );
-
-    const other = host.circuitNamed('other');
-    await host.warm(other);
-    await host.simulate(host.prove('measures the threads', {}, other));
-    host.gpuCalls.length = 0;
+  it('merges tasks, but never those of two owners or two keys', async (t) => {
+    const host = await Host.warm(t, { forceGpu: true });
+    await host.backend.warm(OTHER, {});
     const kinds = [
-      ['a', host.circuit],
-      ['b', host.circuit],
-      ['a', other],
+      ['a', CIRCUIT],
+      ['b', CIRCUIT],
+      ['a', OTHER],
     ] as const;
     const tasks = Array.from({ length: 10 }, () => kinds).flat();
-    await host.simulate(
-      Promise.all(tasks.map(([owner, circuit]) => host.prove(`${owner} ${circuit.digest}`, { owner }, circuit))),
-    );
+    await Promise.all(tasks.map(([owner, circuit]) => host.prove(`${owner} ${circuit.digest}`, { owner }, circuit)));
     assert.deepEqual(
-      host.gpuCalls.map(({ ids }) => [...new Set(ids)]),
-      [['a circuit'], ['b circuit'], ['a other']],
+      host.calls.map(({ ids }) => ids),
+      ['a circuit', 'b circuit', 'a other'].map((id) => Array(10).fill(id)),
     );
+  });
+
+  it('has one chain for each request, in its order and without its failed inputs', async (t) => {
+    const host = await Host.warm(t);
+    const ends = await Promise.all([
+      host.batch(['a0', 'bad', 'a1', 'a2']),
+      host.batch(['bad']),
+      host.batch(['b0', 'b1']),
+      host.burst('s', 2),
+    ]);
+    assert.deepEqual(ends[0], ['webgpu', 'invalid_input', 'webgpu', 'webgpu']);
+    assert.deepEqual(
+      host.calls.map(({ ids, chains }) => [ids.join(), chains]),
+      [['a0,a1,a2,b0,b1,s0,s1', [3, 2, 1, 1]]],
+    );
+    assert.ok(new BigUint64Array(host.calls[0]?.witnesses.buffer as ArrayBuffer).every((word) => word === 0n));
+  });
+
+  it('leaves its buffer to the next call, and wipes it after a failure', async (t) => {
+    const host = await Host.warm(t);
+    await host.burst('first', 4);
+    host.onCall = () => assert.fail('injected failure');
+    await host.burst('second', 3);
+    const [first, second] = host.calls.map(({ witnesses }) => witnesses);
+    assert.ok(first?.buffer === second?.buffer && second?.every((byte) => byte === 0));
+  });
+
+  it('delivers the proofs of one thread while another is still blinding', async (t) => {
+    const host = await Host.warm(t);
+    const release = host.hold('blind slow');
+    const slow = host.prove('slow');
+    assert.equal(await host.prove('quick'), 'webgpu');
+    release();
+    assert.deepEqual([await slow, host.calls.length], ['webgpu', 1]);
+  });
+
+  it('serves owners in turn', async (t) => {
+    const host = await Host.warm(t);
+    await Promise.all(['a', 'b'].map((owner) => chunks(host, 16, { owner })));
+    assert.equal(host.calls.map(({ ids }) => ids[0]?.[0]).join(''), 'abababab');
+  });
+
+  it("with a slow, untrusted calculator uses one thread, and does not stop other owners' calls", async (t) => {
+    const host = await Host.warm(t, { threads: 4 });
+    const slow = { ...CIRCUIT, witnessLimits: { memoryBytes: 2 ** 26, timeoutMs: 10_000 } };
+    const release = host.hold('witness slow0');
+    const proving = host.batch(named('slow', 8), { owner: 'slow' }, slow);
+    await settle();
+    assert.deepEqual(host.steps, ['witness slow0']);
+    assert.equal(countOf(await chunks(host, 20), 'webgpu'), 320);
+    release();
+    await proving;
   });
 
   it('goes on for the other tasks when one is cancelled or times out', async (t) => {
-    const host = await warmHost(t, { gpuMs: 10 });
-    const cancel = new AbortController();
+    const host = await Host.warm(t);
+    const [cancel, release] = [new AbortController(), host.hold('gpu')];
+    t.mock.timers.enable({ apis: ['setTimeout'] });
     const options = [{ signal: cancel.signal }, { timeoutMs: 20 }, {}];
-    const ends = Promise.allSettled(options.map((each, i) => host.prove(`task ${i}`, each)));
-    void host.sleep(10).then(() => cancel.abort());
-    const outcomes = (await host.simulate(ends)).map((end) =>
-      end.status === 'rejected' ? end.reason.code : end.value.backend,
-    );
-    assert.deepEqual(outcomes, ['prover_aborted', 'prover_timeout', 'webgpu']);
-    assert.deepEqual([host.gpuCalls.map(({ ids }) => ids.length), host.warnings], [[3], []]);
+    const ends = options.map((each, i) => host.prove(`task${i}`, each).catch(({ code }) => code));
+    await settle();
+    cancel.abort();
+    t.mock.timers.tick(20);
+    await settle();
+    release();
+    assert.deepEqual(await Promise.all(ends), ['prover_aborted', 'prover_timeout', 'webgpu']);
+    assert.deepEqual([host.calls.map(({ ids }) => ids.length), host.warnings], [[3], []]);
   });
 
-  for (const forceGpu of [true, false]) {
-    it(`has separate time limits for waiting and for proving ${forceGpu ? 'on the GPU' : 'on the threads'}`, async (t) => {
-      const shape = forceGpu ? { gpuMs: 1_000 } : { gpuMs: 1e5, costs: { ...MERKLE, singleMs: 2_000 } };
-      const host = await warmHost(t, shape, { forceGpu });
-      const timeoutMs = 5_000;
-      const simulatedMs = async (i: number): Promise<number | string> => {
-        await host.sleep(50 * i);
-        const startMs = performance.now();
-        return await host.prove(`task ${i}`, { owner: `${i}`, timeoutMs }).then(
-          () => performance.now() - startMs,
-          ({ code }) => code,
-        );
-      };
-      const ends = await host.simulate(Promise.all(Array.from({ length: 20 }, (_, i) => simulatedMs(i))));
-      assert.ok(ends.some((ms) => Number(ms) > timeoutMs) && ends.includes('prover_timeout'), ends.join());
-    });
-  }
+  it('has separate time limits for waiting and for proving', async (t) => {
+    const host = await Host.warm(t, { forceGpu: true });
+    const releases = [host.hold('gpu ahead'), host.hold('gpu limited')];
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const proving = [host.prove('ahead'), host.prove('limited', { owner: 'other', timeoutMs: 100 })];
+    for (const release of releases) {
+      await settle();
+      host.nowMs += 90;
+      t.mock.timers.tick(90);
+      release();
+    }
+    assert.deepEqual(await Promise.all(proving), ['webgpu', 'webgpu']);
+  });
 
-  it('that fails leaves its tasks to the threads, and the GPU is used again later', async (t) => {
-    const host = await warmHost(t, { gpuMs: 1 });
-    host.onGpuCall = () => {
-      host.onGpuCall = () => {};
-      host.keys.clear();
+  it('that fails leaves its tasks to the threads, and the GPU is tried ever more rarely until it works', async (t) => {
+    const host = await Host.warm(t);
+    host.onCall = () => {
       throw new ZkraftError('prover_crashed', 'injected failure');
     };
-    assert.deepEqual(await host.simulate(burst(host, 'first', 8)), Array(8).fill('wasm'));
+    assert.equal(countOf(await chunks(host, 20), 'wasm'), 320);
     assert.deepEqual(host.warnings, [
       'GPU proving failed for circuit: injected failure; the CPU threads finish the work',
     ]);
-    await host.simulate(host.sleep(10_000));
-    assert.equal((await inTurn(host, 20)).at(-1), 'webgpu');
-  });
-
-  it('that keeps failing is tried ever more rarely', async (t) => {
-    const host = await warmHost(t, { gpuMs: 1 });
-    host.onGpuCall = () => assert.fail('injected failure');
-    for (const startMs = host.nowMs; host.nowMs - startMs < 500_000; await host.simulate(host.sleep(5_000)))
-      await host.simulate(host.prove('task'));
-    assert.ok(host.warnings.length >= 4 && host.warnings.length <= 7, `${host.warnings.length} attempts`);
-  });
-
-  it("with a slow, untrusted calculator does not stop other owners' calls", async (t) => {
-    const host = await warmHost(t, { threads: 4, gpuMs: 5 });
-    const slow = { ...host.circuitNamed('slow'), witnessLimits: { memoryBytes: 2 ** 26, timeoutMs: 10_000 } };
-    await host.warm(slow);
-    await host.simulate(host.prove('measures the threads', {}, slow));
-    host.witnessMsOf.set('slow', 9_000);
-    const chunk = async (): Promise<void> => {
-      for await (const _ of host.backend.proveBatch(slow, Array(8).fill(inputOf('slow')), { owner: 'slow' }));
-    };
-    const chunks = [chunk(), host.sleep(300).then(chunk)];
-    const { perSecond } = await host.simulate(host.sleep(500).then(() => host.backlog(1, 2_000, 5_000)));
-    assert.ok(perSecond > 100, `${perSecond} proofs/s`);
-    await host.simulate(Promise.all(chunks));
+    for (; host.nowMs < 500_000; host.nowMs += 5_000) await host.prove('task').then(settle);
+    assert.equal(host.warnings.length, 6);
+    Object.assign(host, { onCall: () => {}, nowMs: 1e6 });
+    await host.prove('causes a load').then(settle);
+    assert.equal(await host.prove('task'), 'webgpu');
   });
 
   it('keys that evict each other are not loaded for every task, and each task is proved', async (t) => {
     for (const forceGpu of [false, true]) {
-      const host = await warmHost(t, { gpuMs: 1, keysMax: 1 }, { forceGpu });
-      const circuits = [host.circuit, host.circuitNamed('other')];
-      const startMs = host.nowMs;
+      const host = Object.assign(await Host.warm(t, { forceGpu }), { keysMax: 1 });
       const backends = [];
-      for (let round = 0; round < 100; round++) {
-        const results = await host.simulate(Promise.all(circuits.map((circuit) => host.prove('task', {}, circuit))));
-        backends.push(...results.map(({ backend }) => backend));
-      }
+      for (let round = 0; round < 100; round++, host.nowMs += 500)
+        backends.push(...(await Promise.all([CIRCUIT, OTHER].map((circuit) => host.prove('task', {}, circuit)))));
       if (forceGpu) assert.equal(countOf(backends, 'webgpu'), 200);
-      else assert.ok(host.keyLoads <= 2 + (host.nowMs - startMs) / 5_000, `${host.keyLoads} loads`);
+      else assert.ok(host.started('load') >= 2 && host.started('load') <= 6, `${host.started('load')} loads`);
       assert.deepEqual(host.warnings, []);
     }
   });
