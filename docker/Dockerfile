@@ -1,13 +1,13 @@
 # zkraft images, with one target per service. Build them from the repository root:
 #
-#   docker build --file docker/Dockerfile --target coordinator --tag zkraft-coordinator:1.0.0-rc.5 .
-#   docker build --file docker/Dockerfile --target gateway     --tag zkraft-gateway:1.0.0-rc.5     .
-#   docker build --file docker/Dockerfile --target worker      --tag zkraft-worker:1.0.0-rc.5      .
-#   docker build --file docker/Dockerfile --target worker-gpu  --tag zkraft-worker-gpu:1.0.0-rc.5  .
-#   docker build --file docker/Dockerfile --target backup      --tag zkraft-backup:1.0.0-rc.5      .
+#   docker build --file docker/Dockerfile --target coordinator --tag zkraft-coordinator:1.0.0-rc.6 .
+#   docker build --file docker/Dockerfile --target gateway     --tag zkraft-gateway:1.0.0-rc.6     .
+#   docker build --file docker/Dockerfile --target worker      --tag zkraft-worker:1.0.0-rc.6      .
+#   docker build --file docker/Dockerfile --target worker-gpu  --tag zkraft-worker-gpu:1.0.0-rc.6  .
+#   docker build --file docker/Dockerfile --target backup      --tag zkraft-backup:1.0.0-rc.6      .
 #
 # The service targets share their large layers and differ in command, ports, health check and Node options. Each can run
-# other zkraft commands, for example `docker run zkraft-coordinator:1.0.0-rc.5 admin migrate up`. See docker/README.md.
+# other zkraft commands, for example `docker run zkraft-coordinator:1.0.0-rc.6 admin migrate up`. See docker/README.md.
 
 ARG NODE_IMAGE=node:24.19.0-bookworm-slim
 ARG POSTGRES_IMAGE=postgres:18.6-bookworm
@@ -58,7 +58,7 @@ ENV ZKRAFT_DATA_DIR=/var/lib/zkp/data
 ENV MALLOC_ARENA_MAX=2
 LABEL org.opencontainers.image.title="zkraft" \
       org.opencontainers.image.description="A zero-knowledge proving network: gateway, replicated coordinator, workers" \
-      org.opencontainers.image.version="1.0.0-rc.5" \
+      org.opencontainers.image.version="1.0.0-rc.6" \
       org.opencontainers.image.licenses="MIT AND GPL-3.0-only" \
       org.opencontainers.image.base.name="docker.io/library/node:24.19.0-bookworm-slim"
 USER 10001:10001

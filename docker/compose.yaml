@@ -34,7 +34,7 @@ x-database: &database
 
 x-coordinator: &coordinator
   <<: *process
-  image: zkraft-coordinator:${ZKRAFT_VERSION:-1.0.0-rc.5}
+  image: zkraft-coordinator:${ZKRAFT_VERSION:-1.0.0-rc.6}
   build: &coordinator-build
     context: ..
     dockerfile: docker/Dockerfile
@@ -84,7 +84,7 @@ x-worker: &worker
   <<: *process
   # One minute more than worker.drain_timeout. An idle worker stops at once.
   stop_grace_period: 960s
-  image: zkraft-worker:${ZKRAFT_VERSION:-1.0.0-rc.5}
+  image: zkraft-worker:${ZKRAFT_VERSION:-1.0.0-rc.6}
   build:
     context: ..
     dockerfile: docker/Dockerfile
@@ -117,7 +117,7 @@ x-worker-settings: &worker-settings
 
 x-gpu-worker: &gpu-worker
   <<: *worker
-  image: zkraft-worker-gpu:${ZKRAFT_VERSION:-1.0.0-rc.5}
+  image: zkraft-worker-gpu:${ZKRAFT_VERSION:-1.0.0-rc.6}
   build:
     context: ..
     dockerfile: docker/Dockerfile
@@ -184,7 +184,7 @@ services:
   # create the schema.
   setup:
     <<: *process
-    image: zkraft-coordinator:${ZKRAFT_VERSION:-1.0.0-rc.5}
+    image: zkraft-coordinator:${ZKRAFT_VERSION:-1.0.0-rc.6}
     build: *coordinator-build
     restart: on-failure:5
     command: [setup, --depth, '8,16,20', --publish]
@@ -279,7 +279,7 @@ services:
 
   gateway:
     <<: *process
-    image: zkraft-gateway:${ZKRAFT_VERSION:-1.0.0-rc.5}
+    image: zkraft-gateway:${ZKRAFT_VERSION:-1.0.0-rc.6}
     build:
       context: ..
       dockerfile: docker/Dockerfile
@@ -369,7 +369,7 @@ services:
   # Not started by `up`; see README.md. `restore` checks the master key, but `backup` does not copy it.
   backup:
     <<: *process
-    image: zkraft-backup:${ZKRAFT_VERSION:-1.0.0-rc.5}
+    image: zkraft-backup:${ZKRAFT_VERSION:-1.0.0-rc.6}
     build:
       context: ..
       dockerfile: docker/Dockerfile

@@ -10,6 +10,7 @@ import { makeOnce } from '../support/fixture-cache.ts';
 export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '1.0.0-rc.3': 'bfed2f7e959cd34713c5c22562cd3c3d13972cb3',
   '1.0.0-rc.4': '9554037bc006926cb26a63ce308241f65e8531a1',
+  '1.0.0-rc.5': 'ec42f8bd43daaf3518a0360142e4ca3815e688a7',
 };
 
 /** Returns the `skip` option of a test that builds `commit`. */
