@@ -322,7 +322,7 @@ const testConfigOf = (config: Config, logger: Logger, withGpu: boolean): ProverC
   ...backendConfigOf(config, logger),
   ...(config.get('zkp.backend') === 'webgpu' && !withGpu && { backend: 'wasm' }),
   // A resident prover keeps keys by path, so the path must be stable. In its own directory, the key evicts no other.
-  cacheDir: join(cacheDirOf(config), 'test'),
+  cacheDir: join(cacheDirOf(config), config.get('zkp.backend') === 'command' ? 'test' : ''),
 });
 
 /**

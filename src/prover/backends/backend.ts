@@ -113,7 +113,7 @@ export interface ProverSettings {
    * Forces one form of the shaders' arithmetic. Default: the form that the backend chooses for the card.
    * @internal
    */
-  readonly gpuForm?: string;
+  readonly gpuForm?: 'wide' | 'narrow' | 'interpreted';
   /**
    * If set, the GPU times its shaders, and this function receives their milliseconds by name.
    * @internal

@@ -89,9 +89,9 @@ let starts = 0;
 const reportStart = (): unknown => process.stderr.write(`started ${++starts}\n`);
 
 const CALLS: CallHandlers<FakeCalls> = {
-  echo: async () => async (args) => args,
-  hash: async () => (_, context) => hashPayload(context),
-  overlap: async () => async (mode, context) => {
+  echo: async (args) => args,
+  hash: (_, context) => hashPayload(context),
+  overlap: async (mode, context) => {
     isOperationFailing = mode === 'failing operation';
     return async () => {
       reportStart();
@@ -102,7 +102,7 @@ const CALLS: CallHandlers<FakeCalls> = {
       return await hashPayload(context);
     };
   },
-  resume: async () => async () => {
+  resume: async () => {
     const waiting = resumers.splice(0);
     for (const resume of waiting) {
       resume();
@@ -110,23 +110,19 @@ const CALLS: CallHandlers<FakeCalls> = {
     }
     return waiting.length;
   },
-  staging: async () => async () => {
+  staging: async () => {
     const isZero = (): boolean => [...buffers].every(({ memory }) => memory.every((byte) => byte === 0));
     for (let i = 0; i < 500 && !isZero(); i++) await wait(20);
     return { sizes: [...buffers].map(({ size }) => size), isZero: isZero() };
   },
-  options:
-    async () =>
-    async (_, { gpu }) => {
+  options: async (_, { gpu }) => {
       gpu.onProfile?.({ ntt: 1.5 });
       return order;
     },
-  fail: async () => async () => {
+  fail: async () => {
     throw new ZkraftError('zkey_invalid', 'simulated failure', { field: 'zkey' });
   },
-  work:
-    async () =>
-    async (args, { signal }) => {
+  work: async (args, { signal }) => {
       reportStart();
       for (let ms = 0; ms < args.ms; ms += 5) {
         await wait(5);
@@ -134,7 +130,7 @@ const CALLS: CallHandlers<FakeCalls> = {
       }
       return 'worked';
     },
-  misbehave: async () => async (fault) => {
+  misbehave: async (fault) => {
     if (fault === 'block' || fault === 'ignore the signal') reportStart();
     if (fault === 'chatter') {
       process.stderr.write(

@@ -4,13 +4,11 @@ import { join } from 'node:path';
 import { sha256Hex, makeDirectory, replaceFile, tryReadFile, VERSION } from '../../../../common/node/index.ts';
 import { openZkey } from '../../../formats/index.ts';
 import type { Gpu } from '../device/index.ts';
-import type { CallHandler, GpuCalls, GpuProcessOptions } from '../host/protocol.ts';
+import type { CallHandlers, GpuCalls, GpuProcessOptions } from '../host/protocol.ts';
 import { FORMS } from '../wgsl/index.ts';
 import { checkForm } from './known-answers.ts';
 import { ResidentKeys } from './resident-keys.ts';
 import { type Tuning, tune } from './tuning.ts';
-
-type ShaderCalls = { readonly [K in Exclude<keyof GpuCalls, 'report' | 'adapters'>]: CallHandler<GpuCalls[K]> };
 
 /** Like `tune`, but remembers the choice in `cacheDir` for this adapter, its driver and this version of the shaders. */
 async function tuneOnce(gpu: Gpu, { form, cacheDir }: GpuProcessOptions): Promise<Tuning> {
@@ -30,7 +28,7 @@ async function tuneOnce(gpu: Gpu, { form, cacheDir }: GpuProcessOptions): Promis
   return tuning;
 }
 
-export function shaderCalls(options: GpuProcessOptions): ShaderCalls {
+export function shaderCalls(options: GpuProcessOptions): Omit<CallHandlers<GpuCalls>, 'report' | 'adapters'> {
   let keys: ResidentKeys | undefined;
   let tuning: Tuning | undefined;
   const tuned = async (gpu: Gpu): Promise<Tuning> => {

@@ -3,17 +3,14 @@
  *
  * Messages are structured clones. A call can also have a payload, which travels separately (see payloads.ts): cloning the
  * witnesses of a call would block both processes for up to a second, and leave copies that cannot be wiped.
- *
- * Field elements are 32 bytes, little-endian. Point coordinates are in Montgomery form
- * with R = 2^256, as in a zkey; witness values are canonical.
  */
 
 import type { BinaryFile } from '../../../formats/index.ts';
 import type { PackedError } from '../../../threads/stacks.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
-import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
-import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
-import type { GroupName } from '../wgsl/curve.ts';
+import type { AdapterReport, Gpu } from '../device/index.ts';
+import type { Tuning } from '../groth16/tuning.ts';
+import type { FormName } from '../wgsl/index.ts';
 
 export interface CallShape {
   readonly args: unknown;
@@ -52,10 +49,7 @@ export type CallHandler<Shape extends CallShape> = (
   context: CallContext,
 ) => Promise<Shape['result'] | (() => Promise<Shape['result']>)>;
 
-/** A loader for the handler of each call kind. */
-export type CallHandlers<Calls extends CallShapes<Calls>> = {
-  readonly [K in keyof Calls]: () => Promise<CallHandler<Calls[K]>>;
-};
+export type CallHandlers<Calls extends CallShapes<Calls>> = { readonly [K in keyof Calls]: CallHandler<Calls[K]> };
 
 interface QueryCall<Result> {
   readonly args: null;
@@ -63,24 +57,15 @@ interface QueryCall<Result> {
 }
 
 /** All call kinds. Each needs a handler in gpu-process.ts. */
-export interface GpuCalls extends KeyCalls {
+export interface GpuCalls {
   /** Describes the open adapter. */
   readonly report: QueryCall<AdapterReport>;
   /** Lists the machine's adapters, even if the process was started with Dawn's null backend, which uses no GPU. */
   readonly adapters: QueryCall<readonly FoundAdapter[]>;
-  /** Measures multiplication throughput and selects the limb size. */
-  readonly tune: QueryCall<Tuning>;
-  /** Runs known-answer tests for the BN254 base and scalar fields. */
-  readonly 'check-fields': QueryCall<KnownAnswerReport>;
-  /** Compares MSMs in one group with the CPU's. */
-  readonly 'check-msm': { readonly args: Tuning & { readonly group: GroupName }; readonly result: KnownAnswerReport };
-  /** Compares NTTs with the CPU's. */
-  readonly 'check-ntt': { readonly args: Tuning; readonly result: KnownAnswerReport };
-  /** Computes the inner nodes of Merkle tree blocks, and returns the measured hashes per second. */
-  readonly 'hash-blocks': { readonly args: HashBlocksArgs; readonly result: number };
-}
-
-interface KeyCalls {
+  /** Chooses the form of the shaders. */
+  readonly tune: QueryCall<Tuning & { readonly limbBits: number }>;
+  /** Runs all known-answer tests of a form, and returns the number of results. */
+  readonly check: { readonly args: Tuning; readonly result: number };
   readonly 'has-key': { readonly args: { readonly digest: string }; readonly result: boolean };
   /** Uploads a proving key, possibly evicting other keys. The threads must have loaded it, so that its points are on their curves. */
   readonly 'load-key': {
@@ -104,7 +89,7 @@ export interface GpuProcessOptions {
   /** GPU memory that keys, tables and working buffers may use. By default, the GPU process chooses it for the card. */
   readonly memoryBytesMax?: number | undefined;
   /** The form of the shaders' arithmetic. By default, the GPU process chooses it for the card. */
-  readonly form?: string | undefined;
+  readonly form?: FormName | undefined;
   /** Whether to time each shader and send `profile` messages. */
   readonly isProfiled?: boolean | undefined;
   /** Directory for what the GPU process remembers across restarts. It may not exist yet. */

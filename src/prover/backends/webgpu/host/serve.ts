@@ -31,7 +31,7 @@ type CallMessage = Extract<ToGpuProcess, { readonly type: 'call' }>;
  * `CallHandlers` without the call-specific types. Calls arrive untyped over IPC; their types are checked where the parent
  * calls `GpuHost.run`.
  */
-type Loaders = Readonly<Record<string, (() => Promise<CallHandler<CallShape>>) | undefined>>;
+type Handlers = Readonly<Record<string, CallHandler<CallShape> | undefined>>;
 
 /** Opens the GPU and serves calls until the parent sends `close` or exits. */
 export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
@@ -42,7 +42,6 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
   // Keep the IPC channel referenced. Otherwise the event loop could become empty and the process could exit while the
   // GPU is being opened.
   process.channel?.ref();
-  const loaders = handlers as unknown as Loaders;
   let gpu: Gpu;
   try {
     gpu = await open();
@@ -60,7 +59,7 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
     killSelf();
   });
 
-  const calls = new CallPipeline(gpu, loaders);
+  const calls = new CallPipeline(gpu, handlers as unknown as Handlers);
   process.on('message', async (message: ToGpuProcess) => {
     if (message.type === 'call') void calls.serve(message);
     else if (message.type === 'abort') calls.abort(message.id);
@@ -87,7 +86,7 @@ function inTurn(): <T>(work: () => Promise<T>) => Promise<T> {
 /** Takes calls through three stages, each of which holds one call at a time: receiving, submitting and responding. */
 class CallPipeline {
   readonly #gpu: Gpu;
-  readonly #loaders: Loaders;
+  readonly #handlers: Handlers;
   readonly #pool: StagingPool;
   readonly #unfinished = new Map<number, AbortController>();
   readonly #receive = inTurn();
@@ -95,9 +94,9 @@ class CallPipeline {
   readonly #respond = inTurn();
   #idle = new AbortController();
 
-  constructor(gpu: Gpu, loaders: Loaders) {
+  constructor(gpu: Gpu, handlers: Handlers) {
     this.#gpu = gpu;
-    this.#loaders = loaders;
+    this.#handlers = handlers;
     this.#pool = new StagingPool(gpu.device, wipeInBackground);
   }
 
@@ -116,9 +115,8 @@ class CallPipeline {
     });
     const submitted = this.#submit(async () => {
       await received;
-      const load = this.#loaders[kind];
-      if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
-      const handler = await load();
+      const handler = this.#handlers[kind];
+      if (handler === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
       stop.signal.throwIfAborted();
       await gpu.operation(async () => {
         outcome = await handler(args, { gpu, signal: stop.signal, payload });
