@@ -1,19 +1,12 @@
 /** The benchmarks for contributors, which `npm run bench:internal` runs. They are not part of the package. */
 
 import { dirname, join } from 'node:path';
-import { GpuHost, substituteWarning } from '../../src/prover/backends/webgpu/index.ts';
 import { builtInCircuit } from '../circuits/fixtures.ts';
 import { type BenchContext, type Benchmark, benchmark } from '../harness/benchmark.ts';
-import type { Findings, Params } from '../harness/report.ts';
+import type { Findings } from '../harness/report.ts';
 import { type Case, measure } from './measure.ts';
 import { INTERNAL_OPTIONS, type InternalOptions } from './options.ts';
 import { PROOFS, writeProofs } from './verify.ts';
-
-/** A software adapter emulates a GPU on the CPU, and gets a smaller workload. */
-const GPU_DEFAULTS = {
-  hardware: { depth: 20, trees: [16, 18, 20, 22, 24], runs: 3 },
-  software: { depth: 2, trees: [12], runs: 2 },
-};
 
 /** Returns the directory with the files of a Merkle circuit. */
 async function merkleDir(depth: number, { dataDir, signal, onProgress }: BenchContext): Promise<string> {
@@ -24,9 +17,9 @@ async function merkleDir(depth: number, { dataDir, signal, onProgress }: BenchCo
 export const INTERNAL_BENCHMARKS: readonly Benchmark[] = [
   benchmark({
     name: 'gpu',
-    summary: 'Compare the WebGPU backend with the WebAssembly backend',
+    summary: 'Profile the WebGPU backend: its shaders, its idle time and the CPU time of its host',
     options: INTERNAL_OPTIONS.gpu,
-    load: async () => gpu,
+    load: async () => (await import('./gpu.ts')).gpu,
   }),
   benchmark({
     name: 'verify',
@@ -71,35 +64,4 @@ async function verify(options: InternalOptions<'verify'>, context: BenchContext)
     context,
     circuitDir,
   );
-}
-
-/**
- * The GPU against the `wasm` backend, which uses `--threads` threads for trees, and one thread otherwise.
- * The hashes, roots and MSM results of the two backends are compared. Rejects with `backend_unavailable` without a GPU.
- */
-async function gpu(options: InternalOptions<'gpu'>, context: BenchContext): Promise<Findings> {
-  const adapter = await describeAdapter();
-  const warning = await substituteWarning(adapter);
-  const defaults = GPU_DEFAULTS[adapter.software ? 'software' : 'hardware'];
-  const { depth = defaults.depth, trees = defaults.trees, runs = defaults.runs, threads } = options;
-  const caseOf = (title: string, params: Params, ...sides: Case['sides']): Case => ({
-    title,
-    params,
-    sides,
-    warmUp: 1,
-  });
-  const cases = [
-    caseOf('one multiplication in Fq', {}, 'gpu field', 'field'),
-    caseOf('one Poseidon hash', {}, 'gpu hash', 'hash'),
-    ...trees.map((log) => caseOf(`a tree of 2^${log} leaves`, { leaves: 2 ** log, threads }, 'gpu tree', 'tree')),
-    caseOf('one NTT', { depth }, 'gpu ntt', 'ntt'),
-    ...['G1', 'G2'].map((group) => caseOf(`one MSM in ${group}`, { group, depth }, 'gpu msm', 'msm')),
-  ];
-  const findings = await measure(cases, { ...options, runs }, context, await merkleDir(depth, context));
-  return { ...findings, warnings: warning ? [warning] : [] };
-}
-
-async function describeAdapter() {
-  await using host = new GpuHost();
-  return await host.run('report', null);
 }

@@ -22,8 +22,9 @@ export async function examineGpu(
     buffer_limit_bytes: chosen.limits.bufferBytesMax,
     binding_limit_bytes: chosen.limits.bindingBytesMax,
     buffers_per_shader: chosen.limits.buffersMax,
+    form: tuning.form,
     limb_bits: tuning.limbBits,
-    field_products_per_s: tuning.productsPerSecond,
+    ...(tuning.productsPerSecond && { field_products_per_s: tuning.productsPerSecond }),
   });
   facts.correct_known_answers = await checkGpu(tuning, options);
 }

@@ -4,11 +4,13 @@
  */
 import { sha256 } from '@noble/hashes/sha2';
 import { bytesToHex } from '@noble/hashes/utils';
-import { concatBytes, type ErrorJson, messageOf, ZkraftError } from '../../../src/common/core/index.ts';
+import { type ErrorJson, messageOf, ZkraftError } from '../../../src/common/core/index.ts';
 import { MSM_NAMES, publicSignalsOf } from '../../../src/prover/backends/wasm/groth16/core.ts';
-import { type AdapterReport, Gpu, tune } from '../../../src/prover/backends/webgpu/device/index.ts';
-import { readMsmResult } from '../../../src/prover/backends/webgpu/groth16/msm-result.ts';
-import { ResidentKey } from '../../../src/prover/backends/webgpu/groth16/resident-key.ts';
+import { type AdapterReport, Gpu } from '../../../src/prover/backends/webgpu/device/index.ts';
+import { readMsmResults } from '../../../src/prover/backends/webgpu/groth16/msm-result.ts';
+import { ResidentKeys } from '../../../src/prover/backends/webgpu/groth16/resident-keys.ts';
+import { tune } from '../../../src/prover/backends/webgpu/groth16/tuning.ts';
+import { FORMS } from '../../../src/prover/backends/webgpu/wgsl/index.ts';
 import { blobFile, readBlob, readBlobsAsFiles } from '../../../src/prover/browser/blob-files.ts';
 import { leadCalls } from '../../../src/prover/browser/lead.ts';
 import { instantiate, shardCalls, workerKernels } from '../../../src/prover/browser/shard.ts';
@@ -77,14 +79,26 @@ async function load(zkey: Blob, wasm: Blob): Promise<typeof prove> {
     sha256Hex: (bytes) => bytesToHex(sha256(bytes)),
   });
   requireSameCircuit(calculator, key.header);
-  const tuning = await onGpu(tune(gpu));
-  const resident = await onGpu(ResidentKey.create(gpu, tuning, readBlob(blobFile(zkey, 'zkey'))));
+  const resident = new ResidentKeys(gpu, FORMS[(await onGpu(tune(gpu))).form]);
+  const computeMsms = async (witness: Uint8Array): Promise<Uint8Array> => {
+    const buffer = gpu.buffer(witness);
+    try {
+      for (;;) {
+        const read = await resident.submit(id, { buffer, chains: [1] });
+        if (read) return await read();
+        await resident.load(id, key);
+      }
+    } finally {
+      gpu.wipe([buffer]);
+      buffer.destroy();
+    }
+  };
+  await onGpu(resident.load(id, key));
 
   return async (input) => {
     const witness = calculator.run(input);
     const publicSignals = publicSignalsOf(key.header, witness);
-    const { a, b2, c } = await onGpu(resident.computeMsms(witness.values)).finally(() => witness.values.fill(0));
-    const msms = readMsmResult(concatBytes([a, b2, c]));
+    const [msms] = readMsmResults(await onGpu(computeMsms(witness.values)).finally(() => witness.values.fill(0)));
     const wrong = new ZkraftError('self_check_failed', 'the proof from the GPU is invalid', {
       remedy: `if the other provers succeed, the GPU computed a wrong result: ${DRIVER_REMEDY}`,
     });
@@ -107,7 +121,7 @@ async function answer(call: GpuCall): Promise<GpuResults[keyof GpuResults]> {
   }
   const advice = "use a current browser, and enable the browser's hardware acceleration";
   if (!navigator.gpu) throw new ZkraftError('backend_unavailable', 'a worker has no WebGPU here', { remedy: advice });
-  gpu = await Gpu.open(navigator.gpu, advice).catch((error) => {
+  gpu = await Gpu.open(navigator.gpu, { advice }).catch((error) => {
     if (error instanceof ZkraftError) throw error;
     throw new ZkraftError('backend_unavailable', `the GPU cannot be opened (${messageOf(error)})`, {
       remedy: DRIVER_REMEDY,

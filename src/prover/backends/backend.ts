@@ -115,10 +115,11 @@ export interface ProverSettings {
    */
   readonly gpuForm?: 'wide' | 'narrow' | 'interpreted';
   /**
-   * If set, the GPU times its shaders, and this function receives their milliseconds by name.
+   * If set, the GPU times its shaders, and this function receives their milliseconds by name, and the CPU time
+   * that the GPU's process has used so far.
    * @internal
    */
-  readonly onGpuProfile?: (shaderMs: Readonly<Record<string, number>>) => void;
+  readonly onGpuProfile?: (shaderMs: Readonly<Record<string, number>>, cpuMs: number) => void;
   /**
    * If true, the `webgpu` backend sends every proof to the GPU, and the threads prove only after a failure. By default,
    * the GPU and the threads share the proofs according to their measured speeds.

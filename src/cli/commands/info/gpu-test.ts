@@ -33,6 +33,7 @@ const jsonOf = ({ adapters, chosen, chosenBecause, tuning }: GpuSurvey) => ({
       buffers: chosen.limits.buffersMax,
     },
     features: chosen.features,
+    form: tuning.form,
     limb_bits: tuning.limbBits,
     products_per_second: tuning.productsPerSecond,
   },
@@ -42,7 +43,8 @@ const mebibytes = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB
 
 function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string[] {
   const { device, description, software, limits, features } = chosen;
-  const millions = Math.round(tuning.productsPerSecond / 1e6);
+  const { form, limbBits, productsPerSecond } = tuning;
+  const speed = productsPerSecond && `, ${Math.round(productsPerSecond / 1e6)} million field multiplications per second`;
   const [buffer, binding] = [limits.bufferBytesMax, limits.bindingBytesMax].map(mebibytes);
   return [
     ...adapters.map(
@@ -52,7 +54,7 @@ function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string
     ...(software
       ? ['  this adapter is emulated in software; use it only for testing, because the wasm backend is faster']
       : []),
-    `  ${millions} million field multiplications per second with ${tuning.limbBits}-bit limbs`,
+    `  shaders: the ${form} form, with ${limbBits}-bit limbs${speed ?? ''}`,
     `  limits: ${buffer} per buffer, ${binding} per binding, ${limits.buffersMax} buffers per shader`,
     `  features: ${features.join(', ')}`,
   ];

@@ -39,7 +39,7 @@ export interface GpuHostOptions extends Pick<GpuProcessOptions, 'memoryBytesMax'
   /** Called when a slow step begins, with a phrase such as "compiling the shader ntt". */
   readonly onStep?: ((step: string) => void) | undefined;
   /** If set, the child process times its shaders, and this function receives their milliseconds by name. */
-  readonly onProfile?: ((shaderMs: Readonly<Record<string, number>>) => void) | undefined;
+  readonly onProfile?: ((shaderMs: Readonly<Record<string, number>>, cpuMs: number) => void) | undefined;
   /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
   readonly file?: URL;
 }
@@ -288,7 +288,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
 
   #onMessage(message: FromGpuProcess): void {
     if (message.type === 'ready') this.#report = message.report;
-    if (message.type === 'profile') this.#options.onProfile?.(message.shaderMs);
+    if (message.type === 'profile') this.#options.onProfile?.(message.shaderMs, message.cpuMs);
     if (message.type === 'compiling') {
       // One call can compile twenty shaders, each of which has a deadline of its own.
       for (const call of [...this.#sent, ...this.#waiting]) call.restartTimer();

@@ -116,8 +116,8 @@ export type FromGpuProcess =
   | { readonly type: 'alive' }
   /** Sent with a shader's name when its compilation begins, and with `shader` undefined when the compilation ends. */
   | { readonly type: 'compiling'; readonly shader: string | undefined }
-  /** The GPU's time in milliseconds, by shader. */
-  | { readonly type: 'profile'; readonly shaderMs: Readonly<Record<string, number>> }
+  /** The GPU's time in milliseconds, by shader, and the CPU time of the process so far. */
+  | { readonly type: 'profile'; readonly shaderMs: Readonly<Record<string, number>>; readonly cpuMs: number }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }
   | { readonly type: 'failed'; readonly id: number; readonly error: PackedError }
   /** Fatal error: the device could not be opened or was lost. */

@@ -51,7 +51,10 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
     return;
   }
   gpu.onCompiling = (shader) => send({ type: 'compiling', shader });
-  gpu.onProfile = (shaderMs) => void send({ type: 'profile', shaderMs });
+  gpu.onProfile = (shaderMs) => {
+    const { user, system } = process.cpuUsage();
+    void send({ type: 'profile', shaderMs, cpuMs: (user + system) / 1_000 });
+  };
   let closing = false;
   gpu.lost.then(async (reason) => {
     if (closing) return;
