@@ -63,7 +63,7 @@ export const WORKER_SETTINGS = [
   'zkp.command',
 ] as const;
 
-export const LOG_LEAVES_MAX = 24;
+const LOG_LEAVES_MAX = 24;
 export const smallCount = count(1_000);
 
 export const allCores = (): number => Math.min(THREADS_MAX, availableParallelism(), Math.ceil(readCgroupLimits().cpus));

@@ -11,8 +11,8 @@ import { PROOFS, writeProofs } from './verify.ts';
 
 /** A software adapter emulates a GPU on the CPU, and gets a smaller workload. */
 const GPU_DEFAULTS = {
-  hardware: { depth: 20, trees: [16, 18, 20, 22, 24], runs: 3 },
-  software: { depth: 2, trees: [12], runs: 2 },
+  hardware: { depth: 20, runs: 3 },
+  software: { depth: 2, runs: 2 },
 };
 
 /** Returns the directory with the files of a Merkle circuit. */
@@ -74,14 +74,14 @@ async function verify(options: InternalOptions<'verify'>, context: BenchContext)
 }
 
 /**
- * The GPU against the `wasm` backend, which uses `--threads` threads for trees, and one thread otherwise.
- * The hashes, roots and MSM results of the two backends are compared. Rejects with `backend_unavailable` without a GPU.
+ * The GPU against the `wasm` backend, which uses one thread.
+ * The MSM results of the two backends are compared. Rejects with `backend_unavailable` without a GPU.
  */
 async function gpu(options: InternalOptions<'gpu'>, context: BenchContext): Promise<Findings> {
   const adapter = await describeAdapter();
   const warning = await substituteWarning(adapter);
   const defaults = GPU_DEFAULTS[adapter.software ? 'software' : 'hardware'];
-  const { depth = defaults.depth, trees = defaults.trees, runs = defaults.runs, threads } = options;
+  const { depth = defaults.depth, runs = defaults.runs } = options;
   const caseOf = (title: string, params: Params, ...sides: Case['sides']): Case => ({
     title,
     params,
@@ -90,12 +90,10 @@ async function gpu(options: InternalOptions<'gpu'>, context: BenchContext): Prom
   });
   const cases = [
     caseOf('one multiplication in Fq', {}, 'gpu field', 'field'),
-    caseOf('one Poseidon hash', {}, 'gpu hash', 'hash'),
-    ...trees.map((log) => caseOf(`a tree of 2^${log} leaves`, { leaves: 2 ** log, threads }, 'gpu tree', 'tree')),
     caseOf('one NTT', { depth }, 'gpu ntt', 'ntt'),
     ...['G1', 'G2'].map((group) => caseOf(`one MSM in ${group}`, { group, depth }, 'gpu msm', 'msm')),
   ];
-  const findings = await measure(cases, { ...options, runs }, context, await merkleDir(depth, context));
+  const findings = await measure(cases, { ...options, runs, threads: 1 }, context, await merkleDir(depth, context));
   return { ...findings, warnings: warning ? [warning] : [] };
 }
 

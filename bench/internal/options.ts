@@ -1,8 +1,8 @@
 /** The flags of the contributors' benchmarks. */
 
 import { THREADS_MAX } from '../../src/common/index.ts';
-import { ascending, count, list, names, option, optional, text, type ValuesOf } from '../harness/flags.ts';
-import { allCores, CIRCUIT_NAMES, cacheDir, LOG_LEAVES_MAX, smallCount } from '../options.ts';
+import { ascending, count, names, option, optional, text, type ValuesOf } from '../harness/flags.ts';
+import { allCores, CIRCUIT_NAMES, cacheDir, smallCount } from '../options.ts';
 
 /** The circuits that have a source, and one that consists mostly of Poseidon hashes. */
 const CEREMONY_CIRCUITS = [
@@ -27,12 +27,7 @@ const sampling = {
 export const INTERNAL_OPTIONS = {
   gpu: {
     ...sampling,
-    threads,
     depth: optional('Depth of the Merkle circuit [default: 20; on a software adapter, 2]', treeDepth),
-    trees: optional(
-      'Tree sizes, as log2 of the leaf count [default: 16,18,20,22,24; on a software adapter, 12]',
-      list(count(LOG_LEAVES_MAX)),
-    ),
     runs: optional('Samples per process [default: 3; on a software adapter, 2]', smallCount),
   },
   verify: {

@@ -10,7 +10,6 @@ import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './node/index.ts';
 import { hashBlocks, leavesToBoundary, unlessCancelled } from './trees/block-hasher.ts';
-import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
 import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaf-readers.ts';
 import { emptyTree, finishAppend, pathIn, updateLeaves } from './trees/paged-tree.ts';
 import { BLOCK_LEAVES, nodeAt, PAGE_LEAVES, type PageId, pageOf } from './trees/pages.ts';
@@ -37,7 +36,9 @@ export interface TreeProgress {
   readonly leavesTotal?: number;
 }
 
-export interface GrowOptions extends GpuOptions {
+export interface GrowOptions {
+  /** Aborting this signal stops the build or append, which then rejects with `cancelled`. */
+  readonly signal?: AbortSignal | undefined;
   /**
    * Maximum number of temporary threads, from 0 to 256, that hash complete blocks of 4,096 leaves. The calling thread
    * hashes the rest. Default: the value given to `build`, or else the number of available CPUs.
@@ -74,7 +75,6 @@ export class MerkleTree {
   readonly #zeroRoots: readonly bigint[];
   #state: TreeState;
   #pages = new Map<PageId, Uint8Array>();
-  #backend: 'wasm' | 'webgpu' = 'wasm';
   #updateCount = 0;
   #changing: Promise<unknown> = Promise.resolve();
 
@@ -140,15 +140,6 @@ export class MerkleTree {
    */
   get sequence(): number {
     return this.leafCount + this.#updateCount;
-  }
-
-  /**
-   * The backend that the last successful build or append used. It is `wasm` even though `webgpu` was requested if the
-   * GPU failed, or if the new leaves included no complete block of 4,096.
-   * @experimental
-   */
-  get backend(): 'wasm' | 'webgpu' {
-    return this.#backend;
   }
 
   /** The root. An empty lean tree has the root 0. */
@@ -283,7 +274,6 @@ export class MerkleTree {
     if (this.#pages.size === 0) this.#pages = change.pages;
     else for (const [id, page] of change.pages) this.#pages.set(id, page);
     this.#state = change.state;
-    this.#backend = hashed.backend;
   }
 }
 
@@ -328,9 +318,8 @@ async function hashLeaves(leaves: Leaves, start: number, capacity: number, optio
   checkCount(start + (total?.leavesTotal ?? 0), capacity);
   let leavesRead = 0;
   let leavesHashed = 0;
-  const report = (hashed = 0): void => {
-    // Progress must not decrease when the CPU restarts from the first block after a GPU failure.
-    leavesHashed = Math.max(leavesHashed, hashed);
+  const report = (hashed = leavesHashed): void => {
+    leavesHashed = hashed;
     options.onProgress?.({ leavesRead, leavesHashed, ...total });
   };
   async function* pieces(): AsyncGenerator<Uint8Array, void> {
@@ -351,9 +340,8 @@ async function hashLeaves(leaves: Leaves, start: number, capacity: number, optio
   }
   const hasher = options.hasher ?? (await TreeHasher.create(options));
   try {
-    const blockHasher = await createBlockHasher(hasher, (blocks) => report(blocks * BLOCK_LEAVES), options);
-    const hashed = await hashBlocks(start, pieces(), blockHasher, options.signal);
-    return { ...hashed, backend: blockHasher.backend, reportDone: () => report(leavesRead) };
+    const hashed = await hashBlocks(start, pieces(), hasher, options.signal, (blocks) => report(blocks * BLOCK_LEAVES));
+    return { ...hashed, reportDone: () => report(leavesRead) };
   } finally {
     if (options.hasher === undefined) await hasher.close();
   }

@@ -29,7 +29,6 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['circuits', 'threads', ['0', '257', '2.5']],
   ['circuits', 'kernel', ['fast']],
   ['circuits', 'runs', ['-1', '1e3']],
-  ['gpu', 'trees', ['25', '16,']],
   ['circuits', 'circuits', ['sha256,dense-21', 'merkle-33']],
   ['circuits', 'measures', ['', 'later']],
   ['circuits', 'browser', ['safari']],

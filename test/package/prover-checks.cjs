@@ -37,7 +37,7 @@ async function checkTrees(zk, watch, expected) {
   await tree.remove(0);
   await tree.update([0, 1].map((leafIndex) => ({ leafIndex, leaf: BigInt(leafIndex + 1) })));
   assert.deepEqual([tree.leaf(1), tree.indexOf('2'), tree.leafCount, tree.sequence], [2n, 1, 2, 5]);
-  assert.deepEqual([`${tree.root}`, tree.depth, tree.shape.kind, tree.backend], [expected.hash, 1, 'fixed', 'wasm']);
+  assert.deepEqual([`${tree.root}`, tree.depth, tree.shape.kind], [expected.hash, 1, 'fixed']);
   assert.deepEqual(zk.pathToJson(tree.path(0)).siblings, ['2']);
   assert.equal(`${tree.circuitInput(0).root}`, expected.hash);
   await assert.rejects(tree.applyChanges([{ type: 'append', leaves: [5n] }], { circuits: ['merkle-append-1-1'] }), {

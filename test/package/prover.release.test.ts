@@ -88,11 +88,10 @@ it('the examples in the README and the reference print what their comments say',
 it('an absent optional backend names the package to install', async () => {
   const output =
     await run(`const report = ({ code, message }) => console.log(code, message.match(/npm install \\w+/)?.[0] ?? message);
-    for (const backend of ['snarkjs', 'webgpu']) await createProver({ backend }).catch(report);
-    await MerkleTree.build({ leaves: Array(4096).fill(1n), backend: 'webgpu' }).catch(report);`);
+    for (const backend of ['snarkjs', 'webgpu']) await createProver({ backend }).catch(report);`);
   assert.deepEqual(
     output.split('\n'),
-    ['snarkjs', 'webgpu', 'webgpu'].map((name) => `backend_unavailable npm install ${name}`),
+    ['snarkjs', 'webgpu'].map((name) => `backend_unavailable npm install ${name}`),
   );
 });
 

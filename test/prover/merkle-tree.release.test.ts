@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { MerkleTree, TreeHasher, treeShape } from '../../src/prover/internal.ts';
-import { createFakeGpuHost } from './backends/webgpu/fake-gpu-host.ts';
 import { checkHistory } from './trees/tree-history.ts';
 
 describe('Merkle trees at scale', () => {
@@ -24,19 +23,6 @@ describe('Merkle trees at scale', () => {
     assert.equal(tree.leafCount, 2 ** 20);
     assert.ok(reported >= 2 ** 20 / 4096, `measured ${reported} times`);
     assert.ok(peak - idle < 300e6, `${Math.round((peak - idle) / 1e6)} MB`);
-  });
-
-  it('a tree that takes two GPU batches has the same root as on the CPU, even if the GPU crashes', async () => {
-    const leaves = Array.from({ length: 66 * 4096 }, (_, i) => BigInt(i));
-    const { root } = await MerkleTree.build({ leaves });
-    for (const [options, expectedCalls] of [
-      [{}, [64 * 4096, 2 * 4096]],
-      [{ fails: 'crash' }, [64 * 4096]],
-    ] as const) {
-      const { host: gpu, calls } = await createFakeGpuHost(options);
-      assert.equal((await MerkleTree.build({ leaves, backend: 'webgpu', gpu })).root, root);
-      assert.deepEqual(calls, expectedCalls);
-    }
   });
 
   it('fixed and lean trees match the reference libraries as they grow past 2^18 leaves', async () => {

@@ -106,7 +106,7 @@ describe('experimental declarations', () => {
 
   it('are recognized in the built declarations', () => {
     const exports = JSON.stringify(build.exports);
-    for (const name of ['type Mapping', 'mapping', 'gpuAdapter?', 'onFallback?', 'backend'])
+    for (const name of ['type Mapping', 'mapping', 'gpuAdapter?'])
       assert.ok(exports.includes(`"${name}":["${EXPERIMENTAL}"]`), name);
     assert.deepEqual(exports.match(/webgpu|#Mapp\w+/g), null);
   });

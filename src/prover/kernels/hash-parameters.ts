@@ -74,7 +74,7 @@ export const partialRounds = (arity: number): number =>
   poseidonParameters(arity).roundConstants.length - POSEIDON_FULL_ROUNDS;
 
 /**
- * Returns the parameters for 1 to 16 inputs, in the order in which `poseidon_words` and the GPU Poseidon shader read
+ * Returns the parameters for 1 to 16 inputs, in the order in which `poseidon_words` reads
  * them. A row consists of its coefficients, without a leading 1, and then its constant.
  */
 export function hashParameterList(arity: number): bigint[] {

@@ -16,7 +16,7 @@ import {
   viewOf,
   ZkraftError,
 } from '../../common/core/index.ts';
-import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessCancelled } from './block-hasher.ts';
+import { type HashedLeaves, hashBlocks, leavesToBoundary, unlessCancelled } from './block-hasher.ts';
 import type { NodeRun } from './hash-calls.ts';
 import {
   BLOCK_HEIGHT,
@@ -91,7 +91,7 @@ export async function appendLeaves(
       yield ownCopy(leaves.subarray(from * ELEMENT_BYTES, to * ELEMENT_BYTES));
     }
   }
-  const hashed = await hashBlocks(state.size, pieces(), new CpuBlockHasher(hasher), signal);
+  const hashed = await hashBlocks(state.size, pieces(), hasher, signal);
   // Await the reader even after an abort, because the reader may be using the caller's database transaction.
   const pages = await load(state, pagesOnPaths(state.shape, state.size, [state.size]), read);
   return await unlessCancelled(() => finishAppend(state, hashed, pages, hasher), signal);

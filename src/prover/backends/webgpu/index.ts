@@ -5,4 +5,3 @@ export { type Gpu, productsPerSubmission, productsShader, runBounded, type Tunin
 export { GpuHost } from './host/index.ts';
 export { GpuMsm } from './msm/gpu-msm.ts';
 export { Transforms } from './quotient/transforms.ts';
-export { GpuTreeHasher } from './tree/tree-hasher.ts';

@@ -7,7 +7,7 @@ import { Gpu, productsShader } from '../../../../src/prover/backends/webgpu/devi
 import { fq2ProductsShader, knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
 import { digitsShader, scanShader } from '../../../../src/prover/backends/webgpu/wgsl/digits.ts';
 import { productSource } from '../../../../src/prover/backends/webgpu/wgsl/field.ts';
-import { hashesShader, type LimbBits, type Shader, shader } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { type LimbBits, type Shader, shader } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
 import { machineSource } from '../../../../src/prover/backends/webgpu/wgsl/machine.ts';
 import { accumulateShader, collectShader, combineShader } from '../../../../src/prover/backends/webgpu/wgsl/msm.ts';
 import {
@@ -22,7 +22,6 @@ import { rowsShader, scalarsShader } from '../../../../src/prover/backends/webgp
 const shadersOf = (bits: LimbBits): Shader[] => [
   productsShader(bits),
   knownAnswerShader('fr', bits),
-  hashesShader(bits),
   knownAnswerShader('fq', bits),
   fq2ProductsShader(bits),
   ...(['g1', 'g2'] as const).flatMap((group) => [

@@ -4,7 +4,7 @@ import { checkFields, tune } from '../device/index.ts';
 import type { CallHandlers, GpuCalls, GpuProcessOptions } from './protocol.ts';
 import { serveGpuCalls } from './serve.ts';
 
-/** Call handlers by kind. The handlers for proving and tree hashing are imported on first use. */
+/** Call handlers by kind. The handlers for proving are imported on first use. */
 const GPU_CALLS: CallHandlers<GpuCalls> = {
   report:
     async () =>
@@ -24,7 +24,6 @@ const GPU_CALLS: CallHandlers<GpuCalls> = {
   'has-key': async () => (await import('../groth16/calls.ts')).hasKey,
   'load-key': async () => (await import('../groth16/calls.ts')).loadKey,
   msm: async () => (await import('../groth16/calls.ts')).computeMsms,
-  'hash-blocks': async () => (await import('../tree/tree-hasher.ts')).hashBlocks,
 };
 
 // The argument comes from `SupervisedProcess` and needs no validation.

@@ -13,7 +13,6 @@ import type { PackedError } from '../../../threads/stacks.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
 import type { KeyMsms } from '../groth16/resident-key.ts';
-import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
 import type { GroupName } from '../wgsl/curve.ts';
 
 /** File descriptor of the pipe for payloads in the GPU process. */
@@ -70,8 +69,6 @@ export interface GpuCalls extends KeyCalls {
   readonly 'check-msm': { readonly args: Tuning & { readonly group: GroupName }; readonly result: KnownAnswerReport };
   /** Compares NTTs with the CPU's. */
   readonly 'check-ntt': { readonly args: Tuning; readonly result: KnownAnswerReport };
-  /** Computes the inner nodes of Merkle tree blocks, and returns the measured hashes per second. */
-  readonly 'hash-blocks': { readonly args: HashBlocksArgs; readonly result: number };
 }
 
 interface KeyCalls {

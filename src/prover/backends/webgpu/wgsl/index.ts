@@ -1,5 +1,4 @@
 /** WGSL shader generators for BN254. See ../README.md. */
 export type { FieldName } from './field.ts';
 export { LIMB_FORMS, type LimbBits } from './limbs.ts';
-export { hashesShader, hashParameters } from './poseidon.ts';
 export { type Shader, shader } from './shader.ts';
