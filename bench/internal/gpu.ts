@@ -43,7 +43,9 @@ async function workloadsOf(prover: Prover, tasks: Tasks): Promise<Workloads> {
     const paths = Array.from({ length }, (_, i) => all[(created + i) % all.length] as MerklePath);
     created += length;
     const backends: string[] = [];
-    for await (const item of prover.proveMerkleBatch(circuit, { paths: paths.map((path) => ({ path, externalHash: element(`external hash ${created}`) })) })) {
+    for await (const item of prover.proveMerkleBatch(circuit, {
+      paths: paths.map((path) => ({ path, externalHash: element(`external hash ${created}`) })),
+    })) {
       if ('error' in item) throw item.error;
       backends.push(item.result.backend);
     }
@@ -111,7 +113,11 @@ export async function gpu(options: InternalOptions<'gpu'>, context: BenchContext
       part.onProgress(0, `${name}: timing ${workload}`);
       const { figures, shaders } = await measure(run, isAlone);
       summary.push({ name: `${name}, ${workload}`, figures });
-      results.push({ title: 'the time of each shader for one proof', params: { circuit: name, workload }, rows: shaders });
+      results.push({
+        title: 'the time of each shader for one proof',
+        params: { circuit: name, workload },
+        rows: shaders,
+      });
     }
   }
   const params = { adapter: prover.device ?? '', form: form?.[0] ?? 'chosen', threads };

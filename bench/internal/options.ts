@@ -28,7 +28,10 @@ export const INTERNAL_OPTIONS = {
   gpu: {
     circuits: option('List of circuits, as for zkraft bench circuits', 'merkle-20', names(CIRCUIT_NAMES)),
     'cache-dir': cacheDir,
-    form: optional('Form of the shaders: wide, narrow or interpreted [default: the fastest]', names(['wide', 'narrow', 'interpreted'])),
+    form: optional(
+      'Form of the shaders: wide, narrow or interpreted [default: the fastest]',
+      names(['wide', 'narrow', 'interpreted']),
+    ),
     seconds: option('Least duration of each measurement', 3, count(600)),
     threads,
   },

@@ -44,7 +44,8 @@ const mebibytes = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB
 function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string[] {
   const { device, description, software, limits, features } = chosen;
   const { form, limbBits, productsPerSecond } = tuning;
-  const speed = productsPerSecond && `, ${Math.round(productsPerSecond / 1e6)} million field multiplications per second`;
+  const speed =
+    productsPerSecond && `, ${Math.round(productsPerSecond / 1e6)} million field multiplications per second`;
   const [buffer, binding] = [limits.bufferBytesMax, limits.bindingBytesMax].map(mebibytes);
   return [
     ...adapters.map(

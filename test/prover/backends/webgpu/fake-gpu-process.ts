@@ -116,20 +116,20 @@ const CALLS: CallHandlers<FakeCalls> = {
     return { sizes: [...buffers].map(({ size }) => size), isZero: isZero() };
   },
   options: async (_, { gpu }) => {
-      gpu.onProfile?.({ ntt: 1.5 });
-      return order;
-    },
+    gpu.onProfile?.({ ntt: 1.5 });
+    return order;
+  },
   fail: async () => {
     throw new ZkraftError('zkey_invalid', 'simulated failure', { field: 'zkey' });
   },
   work: async (args, { signal }) => {
-      reportStart();
-      for (let ms = 0; ms < args.ms; ms += 5) {
-        await wait(5);
-        if (signal.aborted) throw new ZkraftError('prover_aborted', 'stopped between two steps');
-      }
-      return 'worked';
-    },
+    reportStart();
+    for (let ms = 0; ms < args.ms; ms += 5) {
+      await wait(5);
+      if (signal.aborted) throw new ZkraftError('prover_aborted', 'stopped between two steps');
+    }
+    return 'worked';
+  },
   misbehave: async (fault) => {
     if (fault === 'block' || fault === 'ignore the signal') reportStart();
     if (fault === 'chatter') {

@@ -154,7 +154,10 @@ export class Gpu {
     } catch (error) {
       // If one of several shaders has failed, the others are still being compiled.
       await this.#lastCompilation;
-      const cause = await this.#checkErrors().then(() => error, (reported: unknown) => reported);
+      const cause = await this.#checkErrors().then(
+        () => error,
+        (reported: unknown) => reported,
+      );
       cleanUp?.();
       for (const buffer of created) buffer.destroy();
       await this.#checkErrors().catch(() => undefined);
@@ -239,7 +242,9 @@ export class Gpu {
     const usage = GPUBufferUsage.UNIFORM | GPUBufferUsage.COPY_DST;
     const uniforms = device.createBuffer({ size: numbers.byteLength, usage });
     const encoder = device.createCommandEncoder();
-    const timestamps = device.features.has('timestamp-query') ? new Timestamps(device, encoder, commands.length) : undefined;
+    const timestamps = device.features.has('timestamp-query')
+      ? new Timestamps(device, encoder, commands.length)
+      : undefined;
     let pass: GPUComputePassEncoder | undefined;
     for (const [i, command] of commands.entries()) {
       if (timestamps || 'target' in command) {
@@ -252,7 +257,10 @@ export class Gpu {
         numbers.set(command.numbers, (i * NUMBERS_BYTES) / 4);
         pass ??= encoder.beginComputePass(timestamps?.ofPass(kernel.name));
         pass.setPipeline(kernel.pipeline);
-        pass.setBindGroup(0, kernel.bind(buffers, { buffer: uniforms, offset: i * NUMBERS_BYTES, size: NUMBERS_BYTES }));
+        pass.setBindGroup(
+          0,
+          kernel.bind(buffers, { buffer: uniforms, offset: i * NUMBERS_BYTES, size: NUMBERS_BYTES }),
+        );
         const workgroups = Math.max(1, Math.ceil((end - first) / kernel.workgroupSize));
         const rows = Math.ceil(workgroups / WORKGROUPS_MAX);
         pass.dispatchWorkgroups(Math.ceil(workgroups / rows), rows);

@@ -28,8 +28,23 @@ const ZERO_TEST: Case = [
   (a, b) => (a.every((value, part) => Fq.create(value - (b[part] as bigint)) === 0n) ? a.map(() => 0n) : a),
 ];
 const CASES: Readonly<Record<'fr' | GroupName, readonly Case[]>> = {
-  fr: [['fr_canonical(fr_add(fr_sub(fr_mul(a, b), d), fr_add(d, a)))', (a, b, _, inverse) => product(a, b, a.map((x) => -x), inverse)]],
-  g1: [['e_pack(e_product(a, b, d))', product], ['e_pack(e_square(a, d))', (a, _, d, inverse) => product(a, a, d, inverse)], ZERO_TEST],
+  fr: [
+    [
+      'fr_canonical(fr_add(fr_sub(fr_mul(a, b), d), fr_add(d, a)))',
+      (a, b, _, inverse) =>
+        product(
+          a,
+          b,
+          a.map((x) => -x),
+          inverse,
+        ),
+    ],
+  ],
+  g1: [
+    ['e_pack(e_product(a, b, d))', product],
+    ['e_pack(e_square(a, d))', (a, _, d, inverse) => product(a, a, d, inverse)],
+    ZERO_TEST,
+  ],
   g2: [['e_pack(e_product(a, b, d))', product], ZERO_TEST],
 };
 
@@ -61,7 +76,9 @@ export async function checkFields(gpu: Gpu, limbs: Limbs): Promise<KnownAnswerRe
       kind === 'g2'
         ? [...values.map((value) => [value, 0n]), ...extremes.flatMap((c0) => extremes.slice(-4).map((c1) => [c0, c1]))]
         : values.map((value) => [value]);
-    const operands = elements.flatMap((a, i) => elements.map((b, j) => [a, b, elements.at(-(i + j) % elements.length)] as [Element, Element, Element]));
+    const operands = elements.flatMap((a, i) =>
+      elements.map((b, j) => [a, b, elements.at(-(i + j) % elements.length)] as [Element, Element, Element]),
+    );
     const inverse = F.inverse(limbs.factor % p);
     const expected = operands.flatMap((three) => CASES[kind].flatMap(([, value]) => value(...three, inverse)));
     const kernel = await gpu.kernel(knownAnswerShader(kind, limbs));
@@ -71,8 +88,11 @@ export async function checkFields(gpu: Gpu, limbs: Limbs): Promise<KnownAnswerRe
     const found = integersOf(await gpu.read(results));
     for (const buffer of buffers) buffer.destroy();
     // Only results in Fr are canonical.
-    const wrong = found.filter((value, i) => (kind === 'fr' ? value : F.create(value)) !== F.create(expected[i] as bigint));
-    if (wrong.length > 0) failures.push(`${wrong.length} of ${found.length} results in ${{ fr: 'Fr', g1: 'Fq', g2: 'Fq2' }[kind]}`);
+    const wrong = found.filter(
+      (value, i) => (kind === 'fr' ? value : F.create(value)) !== F.create(expected[i] as bigint),
+    );
+    if (wrong.length > 0)
+      failures.push(`${wrong.length} of ${found.length} results in ${{ fr: 'Fr', g1: 'Fq', g2: 'Fq2' }[kind]}`);
     checked += found.length;
   }
   return { checked, failures };

@@ -18,7 +18,7 @@ export function largestOf<Name extends string>(all: readonly ScratchSizes<Name>[
 }
 
 /** Returns the steps that wipe the used part of each buffer. */
-export const wipesOf = <Name extends string>(buffers: ScratchBuffers<Name>, used: ScratchSizes<Name>): Overwrite[] =>
+export const wipesOf = <Name extends string>(buffers: ScratchBuffers<NoInfer<Name>>, used: ScratchSizes<Name>): Overwrite[] =>
   Object.entries<number>(used).map(([name, bytes]) => ({ target: buffers[name as Name], bytes }));
 
 export class Scratch {
@@ -34,7 +34,10 @@ export class Scratch {
   /** Returns buffers of at least these sizes. It keeps the larger buffers of earlier work while all fit in `bytesMax`. */
   take<Name extends string>(sizes: ScratchSizes<Name>): ScratchBuffers<Name> {
     const held = Object.fromEntries([...this.#buffers].map(([name, { size }]) => [name, size]));
-    if (totalOf(Object.values(largestOf([held, sizes]))) > Math.max(this.bytesMax, totalOf(Object.values(held)), totalOf(Object.values(sizes))))
+    if (
+      totalOf(Object.values(largestOf([held, sizes]))) >
+      Math.max(this.bytesMax, totalOf(Object.values(held)), totalOf(Object.values(sizes)))
+    )
       this.clear();
     for (const [name, bytes] of Object.entries<number>(sizes)) {
       const buffer = this.#buffers.get(name);

@@ -20,7 +20,9 @@ export class Timestamps {
   ofPass(name: string): GPUComputePassDescriptor {
     const at = 2 * this.#names.length;
     this.#names.push(name);
-    return { timestampWrites: { querySet: this.#querySet, beginningOfPassWriteIndex: at, endOfPassWriteIndex: at + 1 } };
+    return {
+      timestampWrites: { querySet: this.#querySet, beginningOfPassWriteIndex: at, endOfPassWriteIndex: at + 1 },
+    };
   }
 
   /** Ends the timing. Call the result after the submission, for the milliseconds by name. */

@@ -1,7 +1,7 @@
 /** The handlers of the calls that need the shaders. They run in the GPU process. */
 import '../../../node/disk-files.ts';
 import { join } from 'node:path';
-import { sha256Hex, makeDirectory, replaceFile, tryReadFile, VERSION } from '../../../../common/node/index.ts';
+import { makeDirectory, replaceFile, sha256Hex, tryReadFile, VERSION } from '../../../../common/node/index.ts';
 import { openZkey } from '../../../formats/index.ts';
 import type { Gpu } from '../device/index.ts';
 import type { CallHandlers, GpuCalls, GpuProcessOptions } from '../host/protocol.ts';

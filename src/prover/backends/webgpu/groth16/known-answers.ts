@@ -68,7 +68,13 @@ export const multiplesOf = (group: GroupName, logs: readonly bigint[]): Uint8Arr
     : g2ToMontgomery(logs.map((log) => G2.multiply(G2.generator, log)));
 
 /** Computes an MSM for each list of scalars, which spans all arrays, and encodes each result as in a zkey. */
-export async function computeMsms(gpu: Gpu, form: Form, points: FixedPoints, scalars: readonly (readonly bigint[])[], lengths: readonly number[]): Promise<Uint8Array[]> {
+export async function computeMsms(
+  gpu: Gpu,
+  form: Form,
+  points: FixedPoints,
+  scalars: readonly (readonly bigint[])[],
+  lengths: readonly number[],
+): Promise<Uint8Array[]> {
   const isG1 = points.group === 'g1';
   const proofs = scalars.length;
   const msm = await GpuMsm.create(gpu, form, planMsm(gpu, points));
@@ -93,7 +99,11 @@ export async function computeMsms(gpu: Gpu, form: Form, points: FixedPoints, sca
 }
 
 async function checkMsm(gpu: Gpu, form: Form, group: GroupName): Promise<KnownAnswerReport> {
-  const points = { group, arrays: [{ file: multiplesOf(group, LOGS), offset: 0, to: LOGS.length }], tableBytesMax: 2 ** 20 };
+  const points = {
+    group,
+    arrays: [{ file: multiplesOf(group, LOGS), offset: 0, to: LOGS.length }],
+    tableBytesMax: 2 ** 20,
+  };
   const found = await computeMsms(gpu, form, points, SCALARS, [...SCALARS.slice(2).map(() => 1), 2]);
   const isCorrect = SCALARS.map((scalars, i) => {
     const log = Fr.create(scalars.reduce((sum, scalar, j) => sum + scalar * (LOGS[j] as bigint), 0n));

@@ -8,7 +8,17 @@
 import { invariant } from '../../../../common/core/index.ts';
 import { SCALAR_BYTES, type ZkeyFile } from '../../../formats/index.ts';
 import { pointSource } from '../../wasm/groth16/core.ts';
-import { type Gpu, largestOf, type Scratch, type ScratchBuffers, type ScratchSizes, type Step, submitBounded, totalOf, wipesOf } from '../device/index.ts';
+import {
+  type Gpu,
+  largestOf,
+  type Scratch,
+  type ScratchBuffers,
+  type ScratchSizes,
+  type Step,
+  submitBounded,
+  totalOf,
+  wipesOf,
+} from '../device/index.ts';
 import { chainsOf, GpuMsm, type MsmScratch, type PlannedMsm, planMsm } from '../msm/gpu-msm.ts';
 import { affineBytes, pointBytes, tableBytes } from '../msm/plan.ts';
 import { GpuQuotient, type QuotientScratch, quotientBytes } from '../quotient/gpu-quotient.ts';
@@ -42,7 +52,13 @@ export function planKey(gpu: Gpu, key: ZkeyFile, tableBytesMax: number): Planned
   const plans = msms.flatMap(({ tables }) => tables.map(({ plan }) => plan));
   // Each point also has an index of 4 bytes.
   const bytes = totalOf(plans.map((plan) => tableBytes(plan) + 4 * plan.points));
-  return { key, msms, tableBytes: bytes, bytes: bytes + quotientBytes(key), canShrink: plans.some(({ stored }) => stored > 1) };
+  return {
+    key,
+    msms,
+    tableBytes: bytes,
+    bytes: bytes + quotientBytes(key),
+    canShrink: plans.some(({ stored }) => stored > 1),
+  };
 }
 
 /** Concatenated witnesses at the start of a buffer, with one canonical 32-byte value per wire. */
@@ -92,15 +108,23 @@ export class ResidentKey {
     const gpu = this.#gpu;
     const chains = chainsOf(witnesses.chains);
     const sumsBytes = chains.length * MSM_RESULT_BYTES;
-    invariant(chains.length * this.#wires * SCALAR_BYTES <= witnesses.buffer.size, 'the buffer must hold every witness');
+    invariant(
+      chains.length * this.#wires * SCALAR_BYTES <= witnesses.buffer.size,
+      'the buffer must hold every witness',
+    );
     // Powers of two, so that the buffers seldom grow.
     const capacity = 2 ** Math.ceil(Math.log2(chains.length));
     const { bindingBytesMax } = gpu.report.limits;
-    const fits = (sizes: number[]): boolean => totalOf(sizes) <= scratch.bytesMax && Math.max(...sizes) <= bindingBytesMax;
+    const fits = (sizes: number[]): boolean =>
+      totalOf(sizes) <= scratch.bytesMax && Math.max(...sizes) <= bindingBytesMax;
     let proofs = Math.min(capacity, this.proofsMax);
     while (proofs > 1 && !fits(Object.values(this.#scratchSizes(proofs)))) proofs /= 2;
     const submitAll = async (): Promise<() => Promise<Uint8Array>> => {
-      const buffers = scratch.take({ ...this.#scratchSizes(proofs), chains: 4 * capacity, sums: capacity * MSM_RESULT_BYTES });
+      const buffers = scratch.take({
+        ...this.#scratchSizes(proofs),
+        chains: 4 * capacity,
+        sums: capacity * MSM_RESULT_BYTES,
+      });
       gpu.write(buffers.chains, chains);
       const steps: Step[] = [];
       for (let first = 0; first < chains.length; first += proofs)

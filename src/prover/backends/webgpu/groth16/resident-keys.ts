@@ -55,7 +55,8 @@ export class ResidentKeys {
         const key = await ResidentKey.create(this.#gpu, this.#form, planned);
         this.#keys.set(digest, { key, bytes, tableBytes, canShrink });
       } catch (error) {
-        const canRetry = error instanceof GpuMemoryError && (this.#evictOtherThan(digest) || this.#shrink(digest, planned));
+        const canRetry =
+          error instanceof GpuMemoryError && (this.#evictOtherThan(digest) || this.#shrink(digest, planned));
         if (!canRetry) throw error;
         this.#scratch.clear();
       }
@@ -66,7 +67,11 @@ export class ResidentKeys {
    * Like `ResidentKey.submit`. Returns undefined if the key must be loaded first, which is also the case if its tables have
    * left no room for one proof.
    */
-  async submit(digest: string, witnesses: Witnesses, signal?: AbortSignal): Promise<(() => Promise<Uint8Array>) | undefined> {
+  async submit(
+    digest: string,
+    witnesses: Witnesses,
+    signal?: AbortSignal,
+  ): Promise<(() => Promise<Uint8Array>) | undefined> {
     while (this.has(digest)) {
       const entry = this.#keys.get(digest) as Entry;
       const { key } = entry;

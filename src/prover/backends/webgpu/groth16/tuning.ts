@@ -58,7 +58,8 @@ export async function tune(gpu: Gpu, { form, remembered, onRejected }: TuningOpt
   trials.sort((a, b) => (b.productsPerSecond ?? 0) - (a.productsPerSecond ?? 0));
   for (const trial of trials) chosen ??= await checked(trial);
   if (chosen === undefined) throw [...rejected.values()].at(-1);
-  for (const [name, { problem }] of rejected) onRejected?.(`using the form ${chosen.form} instead of ${name}: ${problem}`);
+  for (const [name, { problem }] of rejected)
+    onRejected?.(`using the form ${chosen.form} instead of ${name}: ${problem}`);
   return chosen;
 }
 
@@ -75,6 +76,7 @@ async function productsPerSecond(gpu: Gpu, form: FormName): Promise<number> {
     await gpu.run([{ kernel, buffers, numbers: [0, threads, 1, 0, 0, 0, 1, length] }]);
     const ms = performance.now() - startMs;
     for (const buffer of buffers) buffer.destroy();
-    if (ms >= TRIAL_MS || additions === ADDITIONS.last) return Math.round((PRODUCTS.mixedAddition * additions * 1000) / ms);
+    if (ms >= TRIAL_MS || additions === ADDITIONS.last)
+      return Math.round((PRODUCTS.mixedAddition * additions * 1000) / ms);
   }
 }

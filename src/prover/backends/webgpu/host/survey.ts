@@ -39,7 +39,10 @@ export async function surveyGpus({ adapter, signal, onWarning, onStep }: SurveyO
  * Compares the GPU's field arithmetic, MSMs and NTTs with the CPU's, and returns the number of results. They
  * use the form of `tuning`. Rejects with `self_check_failed` if a result is incorrect.
  */
-export async function checkGpu(tuning: GpuSurvey['tuning'], { signal, ...options }: SurveyOptions = {}): Promise<number> {
+export async function checkGpu(
+  tuning: GpuSurvey['tuning'],
+  { signal, ...options }: SurveyOptions = {},
+): Promise<number> {
   await using host = new GpuHost({ ...options, onFailure });
   options.onStep?.('testing the arithmetic');
   return await host.run('check', tuning, { signal });

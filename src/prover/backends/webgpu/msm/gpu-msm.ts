@@ -103,7 +103,12 @@ export class GpuMsm {
     const tables: Table[] = [];
     for (const { plan, runs } of planned.tables) {
       const { rounds, region } = planReduction(plan);
-      const encoded = (task: Task): number[] => [task.target, task.source, task.stride, task.count | (task.doublings << 16)];
+      const encoded = (task: Task): number[] => [
+        task.target,
+        task.source,
+        task.stride,
+        task.count | (task.doublings << 16),
+      ];
       const operationsOf = (most: number, task: Task): number => Math.max(most, task.count * (1 + task.doublings));
       tables.push({
         ...(await buildTable(gpu, form.limbs, plan, arrays, runs)),
@@ -186,7 +191,16 @@ export class GpuMsm {
       kernel: this.#kernels.combine,
       buffers: [scratch.points, scratch.partBuckets, table.tasks, round.chains, round.sums],
       threads,
-      numbers: [round.first, region, proofs * region, parts, round.sumsBytes / coordinateBytes, operation, start, count],
+      numbers: [
+        round.first,
+        region,
+        proofs * region,
+        parts,
+        round.sumsBytes / coordinateBytes,
+        operation,
+        start,
+        count,
+      ],
       productsAt: () => additions * PRODUCTS.addition * cost,
     });
     const steps: Work[] = [

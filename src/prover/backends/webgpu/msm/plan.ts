@@ -53,11 +53,8 @@ function productsOf({ group, points, windows, passes, buckets }: TablePlan): num
  * Estimates the size in bytes of the largest scratch buffer for one MSM, which holds either the sorted bucket entries
  * or the buckets, with less than as much again for their reduction, and the parts.
  */
-const workBytes = ({ group, points, windows, passes, stored, buckets }: TablePlan): number =>
-  Math.max(
-    points * windows * ENTRY_BYTES,
-    (2 * passes * buckets + (points * windows) / SLICE_MAX) * pointBytes(group),
-  );
+const workBytes = ({ group, points, windows, passes, buckets }: TablePlan): number =>
+  Math.max(points * windows * ENTRY_BYTES, (2 * passes * buckets + (points * windows) / SLICE_MAX) * pointBytes(group));
 
 /**
  * Returns the maximum number of points per table. The points must fit in one buffer of `bindingBytesMax` bytes, and

@@ -110,4 +110,5 @@ function sizesOf(key: ZkeyFile, proofs: number): ScratchSizes<QuotientScratch> {
 }
 
 /** Returns an upper bound on the GPU memory that a `GpuQuotient` keeps: its terms and their values, its rows and tables. */
-export const quotientBytes = ({ header, ranges }: ZkeyFile): number => ranges.coefficients.length + 64 * header.domainSize;
+export const quotientBytes = ({ header, ranges }: ZkeyFile): number =>
+  ranges.coefficients.length + 64 * header.domainSize;

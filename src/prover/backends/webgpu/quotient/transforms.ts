@@ -25,10 +25,7 @@ export class Transforms {
     const domainBits = Math.log2(size);
     if (!Number.isInteger(domainBits) || domainBits < 1)
       throw new RangeError(`the domain size must be a power of two of at least 2, not ${size}`);
-    const [kernel, tables] = await Promise.all([
-      gpu.kernel(transformShader(limbs)),
-      gpu.kernel(tableShader(limbs)),
-    ]);
+    const [kernel, tables] = await Promise.all([gpu.kernel(transformShader(limbs)), gpu.kernel(tableShader(limbs))]);
     const n = BigInt(size);
     const { factor } = limbs;
     const stored = (value: bigint): bigint => Fr.mul(value, factor % Fr.modulus);
@@ -54,7 +51,10 @@ export class Transforms {
       };
       return { from, to, work };
     });
-    await submitBounded(gpu, created.map(({ work }) => work));
+    await submitBounded(
+      gpu,
+      created.map(({ work }) => work),
+    );
     for (const { from } of created) from.destroy();
     return new Transforms(
       kernel,

@@ -123,7 +123,7 @@ function trackRanges({ kept, given, entries }: Formulas, { instructions, labels 
     if (!alwaysJumps) reach(at + 1, ranges);
   }
   for (const [name, valueMax] of Object.entries(kept)) {
-    const { limb, value } = before.get(instructions.length)?.get(name) as Range;
+    const { limb, value } = (before.get(instructions.length) as Ranges).get(name) as Range;
     if (limb > LIMB_MAX.factor || value > valueMax) throw new RangeError(`${name} can end outside its range`);
   }
 }

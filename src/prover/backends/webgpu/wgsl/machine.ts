@@ -63,16 +63,18 @@ function interpreter({ registers, instructions }: Compiled): string {
   const operands = ['0', '1', ...registers];
   if (operands.length > 16) throw new RangeError('the interpreter has at most 14 registers');
   const operand = (name = '0'): number => Math.max(0, operands.indexOf(name));
-  const flag = (name: keyof typeof FLAGS, isSet: unknown = true): number => (isSet ? 1 << FLAGS[name] : 0);
+  const flag = (name: keyof typeof FLAGS, isSet = true): number => (isSet ? 1 << FLAGS[name] : 0);
   const encoded = (instruction: Instruction): number => {
     if (instruction.kind === 'mark') return flag('mark');
     if (instruction.kind === 'jump') {
       const { tested, ifZero, to } = instruction;
-      return operand(tested) | flag('jump') | flag('ifZero', ifZero) | flag('testsMark', tested === 'marked') | (to << TO);
+      return (
+        operand(tested) | flag('jump') | flag('ifZero', ifZero) | flag('testsMark', tested === 'marked') | (to << TO)
+      );
     }
     const { target, first, factor, isSum, term } = instruction;
     const fields = operand(first) | (operand(factor) << FACTOR) | (operand(term) << TERM) | (operand(target) << TARGET);
-    return fields | flag('product', factor) | flag(isSum ? 'plus' : 'minus', term && !factor);
+    return fields | flag('product', factor !== undefined) | flag(isSum ? 'plus' : 'minus', term !== undefined && !factor);
   };
   const has = (name: keyof typeof FLAGS): string => `((code & ${hex(flag(name))}) != 0u)`;
   const cases = (statement: (register: string) => string): string =>
