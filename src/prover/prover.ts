@@ -409,7 +409,9 @@ function bySubtree<Entry extends { readonly item: ResolvedItem }>(
   entries: Entry[],
   height = MERKLE_DEPTH_MAX,
 ): Entry[] {
-  if (entries.length === 1 || height < 0) return entries;
+  if (entries.length <= 2 || height < 0) return entries;
+  const first = subtreeOf((entries[0] as Entry).item, height);
+  if (entries.every(({ item }) => subtreeOf(item, height) === first)) return bySubtree(entries, height - 1);
   const subtrees = new Map<bigint | number | undefined, Entry[]>();
   for (const entry of entries) {
     const id = subtreeOf(entry.item, height);

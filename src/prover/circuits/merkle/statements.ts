@@ -3,7 +3,7 @@
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
 import { requireObject, ZkraftError } from '../../../common/core/index.ts';
-import { checkPathFormat, type TreePath } from '../../trees/path.ts';
+import { checkPathFormat, indexBits, type TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
 import type {
   CircuitInput,
@@ -14,16 +14,18 @@ import type {
   PathStatement,
   ReadonlyMerkleTree,
 } from '../../types.ts';
-import { merkleCircuitDepth, merkleInput } from './circuit.ts';
+import { merkleCircuitDepth } from './circuit.ts';
 
 /** A valid statement, or the reason why a batch item cannot be proved. */
 export type ResolvedItem = PathStatement | ZkraftError;
 
 export type BuildTree = (source: MerkleLeaves) => Promise<ReadonlyMerkleTree>;
 
-/** Returns the circuit input of a validated statement. */
-export const statementInput = ({ path, externalHash }: PathStatement): CircuitInput =>
-  merkleInput({ ...path, externalHash, path });
+/** Returns the circuit input of a validated statement. Unlike `merkleInput`, it spares both threads a decimal conversion. */
+export function statementInput({ path, externalHash }: PathStatement): CircuitInput {
+  const { root, leaf, leafIndex, siblings } = path;
+  return { root, externalHash, leaf, siblings, pathBits: indexBits(leafIndex, siblings.length) };
+}
 
 /** Converts a statement to a validated `PathStatement`. Rejects if the statement is invalid for the circuit. */
 export async function resolveStatement(
