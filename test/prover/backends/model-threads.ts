@@ -34,7 +34,7 @@ import { abortedError } from '../../../src/prover/threads/errors.ts';
 import { allowManyListeners } from '../../../src/prover/threads/executor.ts';
 import type { Call, CallOptions } from '../../../src/prover/threads/index.ts';
 
-export const selected = await selectKernels('auto');
+const selected = await selectKernels('auto');
 const { kernels } = await WasmHost.create({ selected, circuitsMax: 1 });
 
 export interface CircuitShape {
@@ -124,7 +124,7 @@ function prepareEffect(step: Call<PrepareCalls>): Effect {
   }
 }
 
-export function effectOf(call: Call<ThreadCalls>): Effect {
+function effectOf(call: Call<ThreadCalls>): Effect {
   switch (call.kind) {
     case 'prepare':
       return prepareEffect(call.step);

@@ -39,8 +39,6 @@ type Slice = readonly SliceItem[];
 export interface BatchSource {
   /** Returns the next inputs, up to `BATCH_WINDOW`, or none at the end. It is called when all earlier ones have started. */
   read(): readonly BatchInput[];
-  /** Returns the least number of threads for each loop. Default: 1. */
-  threadsPerProof?(): number;
 }
 
 interface Loop {
@@ -126,18 +124,13 @@ export class BatchRun {
 
   /** Reserves the memory for another loop, if the job has a thread and an item for it. */
   #reserveLoop(job: Job<Space>): Reservation<Space> | undefined {
-    if (!this.#items.hasPending() || job.reservations >= Math.min(this.#loopsFor(job), this.#loopsMax))
-      return undefined;
+    if (!this.#items.hasPending() || job.reservations >= Math.min(job.threads, this.#loopsMax)) return undefined;
     try {
       return this.#context.scheduler.reserveMore(job);
     } catch {
       // The operating system has no memory left, so the existing loops finish the work.
       return undefined;
     }
-  }
-
-  #loopsFor({ threads }: Job): number {
-    return Math.max(1, Math.floor(threads / (this.#source.threadsPerProof?.() ?? 1)));
   }
 
   /** An untrusted calculator gets one loop, because it could keep every thread on which it runs until its timeout. */
@@ -148,7 +141,7 @@ export class BatchRun {
   /** Number of threads that the batch could use. Small proofs are split only if they cannot run side by side. */
   get #demand(): number {
     const splits = this.#domainSize > SMALL_DOMAIN_MAX || this.#circuit.witnessLimits;
-    return this.#loopsMax * (splits ? usefulThreads(this.#domainSize) : (this.#source.threadsPerProof?.() ?? 1));
+    return this.#loopsMax * (splits ? usefulThreads(this.#domainSize) : 1);
   }
 
   /** Proves slices one after another, until none remain or the job must give up the loop's thread or memory. */
@@ -163,7 +156,7 @@ export class BatchRun {
       do {
         if (this.#items.hasPending()) await this.#proveNext(loop);
         else if (mayContinue()) await job.changed();
-      } while (mayContinue() && this.#loops <= this.#loopsFor(job));
+      } while (mayContinue() && this.#loops <= job.threads);
     } catch (error) {
       if (!(error instanceof KeyOverflowError)) this.#items.fail(error);
     }

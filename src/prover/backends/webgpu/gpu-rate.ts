@@ -3,7 +3,7 @@ import type { ZkeyHeader } from '../../formats/index.ts';
 
 /** The rate is a mean over about this much of the GPU's working time. Its trial lasts for half as long. */
 const WINDOW_MS = 2_000;
-/** A GPU that does not choose first gets a new trial after this time, and this many times its last working time. */
+/** A GPU that does not go first gets a new trial if it has had no call for `ms`, and for `times` its recorded working time. */
 const RETRY = { ms: 60_000, times: 100 };
 /** A call or a run should end within this time, unless it has only one proof. */
 const STEP_MS = 300;
