@@ -1,8 +1,8 @@
 /**
- * Generates Fq12 arithmetic, Miller loop steps and Jacobian G1 arithmetic as calls into pairing-kernels.ts.
+ * Generates Fq12 arithmetic, Miller loop steps and Jacobian arithmetic as calls into pairing-kernels.ts.
  * Each exported function performs one such operation. All its parameters are memory addresses.
  *
- * A pack holds one Fq element in each of its two SIMD lanes. Except in a Jacobian point, the two lanes
+ * A pack holds one Fq element in each of its two SIMD lanes. Except in a Jacobian G1 point, the two lanes
  * form one Fq2 element. The constant xi is the Fq2 element 9 + u, where u^2 = -1. The layouts are:
  * - Fq12 element (6 packs): the coefficients of w^0 .. w^5 in Fq2[w] / (w^6 - xi). The coefficients of the even powers
  *   form one Fq6 element, and those of the odd powers form another.
@@ -11,7 +11,7 @@
  * - G1 operand for precomputed lines (2 packs): x / y and 1 / y, each in both lanes.
  * - Evaluated line (5 packs): a, b, c, xi * b, xi * c, which represent a + b * w + c * w^3.
  * - Precomputed line (2 packs): b and c, with a = 1 implied.
- * - Jacobian point (3 packs): X, Y, Z of one G1 point per lane, with x = X / Z^2, y = Y / Z^3.
+ * - Jacobian point (3 packs): X, Y, Z of one G1 point per lane, or of one G2 point, with x = X / Z^2, y = Y / Z^3.
  *
  * Doubling and addition on the twist follow Costello, Lange and Naehrig (PKC 2010), and also yield the tangent or
  * chord. These formulas and the Jacobian ones are incomplete: equal, opposite or infinite operands give Z = 0. Each new
@@ -257,6 +257,47 @@ function jacobianFunctions(sequence: Sequence): string[] {
         'fq_mul work.2 t.0 work.2',
         'j1_addx t.0 work.1 work.3 work.2',
         'j1_addy t.1 work.1 work.2 t.0 t.1 work.3',
+      ],
+    ),
+    // Doubles the Jacobian G2 point at address t in place. `work` must point to 4 scratch packs.
+    sequence(
+      'j2_double',
+      ['t', 'work'],
+      [
+        'f2_sqr work.0 t.1',
+        'f2_sqr work.2 t.0',
+        'f2_mul t.2 t.1 t.2',
+        'f2_double work.0 work.0',
+        'f2_double work.3 work.2',
+        'f2_double t.2 t.2',
+        'f2_double work.1 work.0',
+        'f2_add work.2 work.2 work.3',
+        'f2_mul work.3 t.0 work.1',
+        'f2_sqr t.0 work.2',
+        'f2_sub2 t.0 t.0 work.3 work.3',
+        'f2_sub work.3 work.3 t.0',
+        'f2_det t.1 work.2 work.3 work.0 work.1',
+      ],
+    ),
+    // Adds the affine G2 point at address q to the Jacobian point at address t, in place. The differences have the
+    // opposite sign to those in `j1_add_affine`, which negates Y and Z and so gives the same point. `work` must point to
+    // 4 scratch packs.
+    sequence(
+      'j2_add_affine',
+      ['t', 'q', 'work'],
+      [
+        'f2_sqr work.0 t.2',
+        'f2_mul work.1 t.2 work.0',
+        'f2_subprod work.0 t.0 q.0 work.0',
+        'f2_subprod work.1 t.1 q.1 work.1',
+        'f2_sqr work.2 work.0',
+        'f2_mul t.2 t.2 work.0',
+        'f2_mul work.3 work.0 work.2',
+        'f2_mul work.2 t.0 work.2',
+        'f2_sqr t.0 work.1',
+        'f2_addsub2 t.0 t.0 work.3 work.2',
+        'f2_sub work.2 work.2 t.0',
+        'f2_det t.1 work.1 work.2 t.1 work.3',
       ],
     ),
   ];

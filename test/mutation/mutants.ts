@@ -1064,7 +1064,11 @@ export const MUTANTS: readonly Mutant[] = [
     description:
       'For some r, blinding removes a component outside G2 from B, so that a valid proof depends on the witness.',
     edits: [
-      { file: 'src/prover/backends/wasm/groth16/prove.ts', find: 'coprimeToCofactor(inverse)', replace: 'inverse' },
+      {
+        file: 'src/prover/backends/wasm/groth16/blind.ts',
+        find: 'keepingComponents(splitForG2(inverse))',
+        replace: 'splitForG2(inverse)',
+      },
     ],
   },
   {

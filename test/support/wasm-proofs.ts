@@ -9,7 +9,7 @@ import {
   computeMsm,
   computeQuotient,
   estimateMsms,
-  type IncrementalProof,
+  type IncrementalMsms,
   IncrementalProver,
   type MsmPart,
   type PreparedCircuit,
@@ -33,12 +33,12 @@ import type { Blinding } from './reference-prover.ts';
 
 const curve = await Verifier.create((await selectKernels('auto')).kernel);
 
-/** Returns a context whose random source yields the blinding factor r, then s, and throws on any further call. */
-export function fixedBlinding({ r, s }: Blinding): BlindingContext {
-  const draws = [r, s];
+/** Returns a context whose random source yields r and then s of each blinding, and throws on any further call. */
+export function fixedBlinding(...blindings: readonly Blinding[]): BlindingContext {
+  const draws = blindings.flatMap(({ r, s }) => [r, s]);
   const random: RandomSource = (bytes) => {
     const drawn = draws.shift();
-    if (drawn === undefined) throw new Error('the prover sampled more than two random values');
+    if (drawn === undefined) throw new Error('the prover sampled more than two random values for a proof');
     writeInteger(viewOf(bytes), 0, drawn);
   };
   return { curve, random };
@@ -53,6 +53,10 @@ export type TableKind = 'plain' | 'precomputed' | 'streamed';
 /** Number of bytes after a scratch area that `proveInParts` checks for stray writes. */
 const GUARD_BYTES = 4096;
 const GARBAGE = 0xa5;
+
+interface IncrementalProof extends Pick<IncrementalMsms, 'sharing'> {
+  readonly proof: Groth16Proof;
+}
 
 export class ProofHarness {
   readonly #host: WasmHost;
@@ -119,7 +123,10 @@ export class ProofHarness {
     const prover = new IncrementalProver(kernels, this.#circuit, area.at);
     prover.reset();
     return {
-      prove: (wtns, blinding) => prover.prove(parseWtns(wtns), fixedBlinding(blinding)),
+      prove: (wtns, blinding) => {
+        const { msms, sharing } = prover.computeMsms(parseWtns(wtns));
+        return { proof: blindMsms(this.#circuit, msms, fixedBlinding(blinding)), sharing };
+      },
       at: area.at,
       end: () => this.#host.free(area),
     };

@@ -498,6 +498,9 @@ interface PairingExports {
    * point to 6 scratch packs.
    */
   readonly j1_add: (t: number, q: number, work: number) => void;
+  /** Like `j1_double` and `j1_add_affine`, for one point of the twisted curve. `work` must point to 4 scratch packs. */
+  readonly j2_double: (t: number, work: number) => void;
+  readonly j2_add_affine: (t: number, q: number, work: number) => void;
   /** Writes the pack at address x to address z with its two lanes swapped. */
   readonly j1_swap: Unary;
   /** Multiplies the Fq packs at addresses x and y lane by lane, and writes the reduced product to address z. */

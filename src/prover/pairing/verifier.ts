@@ -2,10 +2,10 @@
  * A single-threaded Groth16 verifier with a cache of prepared keys.
  *
  * The verifier has its own memory and its own kernel instance, so it shares no state with the prover whose output it
- * checks. The verifier also provides the prover's variable-base G1 multiplication.
+ * checks. The verifier also lends scratch space to the prover, for blinding.
  */
 import { secureRandomBytes, ZkraftError } from '../../common/core/index.ts';
-import type { G1Point, G2Point } from '../bn254/core.ts';
+import type { G1Point } from '../bn254/core.ts';
 import { isMalformedClaim, normalizeVerificationKey } from '../formats/core.ts';
 import {
   createKernelMemory,
@@ -16,7 +16,6 @@ import {
 } from '../kernels/core.ts';
 import { MemoryRegions, type Region } from '../kernels/memory-regions.ts';
 import { type BatchItem, batchWorkBytes, type InvalidItem, verifyBatch } from './batch.ts';
-import { combineG2, type G2Term, multiplyPoint, multiplyPointBytes } from './multiply-point.ts';
 import { type PreparedKey, preparationBytes, prepareVerificationKey } from './prepared-key.ts';
 import { matchesKeyPoint, verificationWorkBytes, verify } from './verify.ts';
 
@@ -101,22 +100,11 @@ export class Verifier {
     }
   }
 
-  /**
-   * Returns scalar * point in G1, and wipes the scratch space that it used. The scalar must be a canonical Fr element.
-   */
-  multiplyG1(point: G1Point, scalar: bigint): G1Point {
-    return this.#withSecretScratch((at) => multiplyPoint(this.#kernels, point, scalar, at));
-  }
-
-  /** Returns the sum of two multiples of G2 points, and wipes the scratch space that it used. */
-  combineG2(first: G2Term, second: G2Term): G2Point {
-    return this.#withSecretScratch((at) => combineG2(this.#kernels, [first, second], at));
-  }
-
-  #withSecretScratch<T>(compute: (at: number) => T): T {
-    const region = this.#regions.allocate(multiplyPointBytes(this.#kernels));
+  /** Calls `compute` with the verifier's kernels and the address of `bytesOf` bytes, which it wipes afterwards. */
+  withSecretScratch<T>(bytesOf: (kernels: Kernels) => number, compute: (kernels: Kernels, at: number) => T): T {
+    const region = this.#regions.allocate(bytesOf(this.#kernels));
     try {
-      return compute(region.at);
+      return compute(this.#kernels, region.at);
     } finally {
       this.#regions.free(region, { wipe: true });
     }

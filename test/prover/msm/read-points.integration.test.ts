@@ -16,6 +16,7 @@ import {
   subgroupWorkBytes,
 } from '../../../src/prover/msm/index.ts';
 import { selectKernels } from '../../../src/prover/node/index.ts';
+import { multiplyOnTwist, multiplyPointBytes } from '../../../src/prover/pairing/multiply-point.ts';
 import { Verifier } from '../../../src/prover/pairing/verifier.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
@@ -66,7 +67,8 @@ const cancelling = [shifted, G2.add(G2.generator, G2.neg(ofOrder10069))];
 
 /** The multiplication that key loading uses. */
 const verifier = await Verifier.create((await selectKernels()).kernel);
-const multiply: typeof G2.multiply = (point, scalar) => verifier.combineG2([point, scalar], [null, 0n]);
+const multiply: typeof G2.multiply = (point, scalar) =>
+  verifier.withSecretScratch(multiplyPointBytes, (kernels, at) => multiplyOnTwist(kernels, point, scalar, at));
 
 it('multiplication by r confirms that the fixtures for isTableInG2 are outside G2', () => {
   for (const point of [outsideG2, ofOrder10069, ...cancelling]) assert.notEqual(G2.multiply(point, R), null);

@@ -6,6 +6,7 @@ import { type Call, handleCall } from '../../threads/calls.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, selfCheck, type TimedProof, withWitness } from '../proof-steps.ts';
 import {
+  blindMsms,
   computeMsm,
   estimateMsms,
   type MsmPart,
@@ -118,7 +119,7 @@ export const wasmCalls = (
 
   /** Sums the parts, and blinds and verifies the proof. */
   async finish({ circuit, parts, publicSignals }: FinishStep, onStage: OnStage) {
-    const proof = finisher.blind(circuit.prepared, sumParts(parts));
+    const proof = blindMsms(circuit.prepared, sumParts(parts), { curve: finisher.verifier });
     const verifyMs = await selfCheck(finisher, circuit, { proof, publicSignals }, onStage);
     return { proof, verifyMs };
   },

@@ -8,7 +8,7 @@
  */
 
 import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts';
-import { type Groth16Proof, R_WORDS, type Witness } from '../../formats/index.ts';
+import { R_WORDS, type Witness } from '../../formats/index.ts';
 import { type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { aligned } from '../../kernels/memory-regions.ts';
 import {
@@ -22,8 +22,6 @@ import {
 } from '../../msm/index.ts';
 import type { Sharing } from '../../types.ts';
 import {
-  type BlindingContext,
-  blindMsms,
   computeMsm,
   computeQuotient,
   entireTable,
@@ -31,11 +29,12 @@ import {
   type MsmName,
   type PreparedCircuit,
   scalarsOffset,
+  type WitnessMsms,
   writeWitness,
 } from './groth16/index.ts';
 
-export interface IncrementalProof {
-  readonly proof: Groth16Proof;
+export interface IncrementalMsms {
+  readonly msms: WitnessMsms;
   readonly sharing: Omit<Sharing, 'cpuMs'>;
 }
 
@@ -66,8 +65,8 @@ export class IncrementalProver {
     this.#cache.isValid = false;
   }
 
-  /** Returns an unverified proof. Throws the same errors as `proveGroth16`. */
-  prove(witness: Witness, blinding: BlindingContext): IncrementalProof {
+  /** Returns the MSM results of a witness, which the caller must blind. */
+  computeMsms(witness: Witness): IncrementalMsms {
     const kernels = this.#kernels;
     const circuit = this.#circuit;
     const at = this.#at;
@@ -82,7 +81,7 @@ export class IncrementalProver {
     const { h } = circuit.tables;
     const additionsAlone = Object.values(this.#alone).reduce((sum, each) => sum + each, plannedAdditions(h, h.points));
     return {
-      proof: blindMsms(circuit, msms, blinding),
+      msms,
       sharing: { wiresChanged, wires: circuit.wires, additions: this.#additions, additionsAlone },
     };
   }

@@ -1,6 +1,6 @@
 /**
  * Proves one slice (a short run of batch items) inside a thread. Each proof reuses the witness and MSM results of the
- * previous proof (see incremental-prover.ts). All proofs of the slice are verified together.
+ * previous proof (see incremental-prover.ts). All proofs of the slice are blinded and verified together.
  *
  * An invalid witness fails only its own item. A proof that fails verification may indicate corrupt saved state, which
  * would affect all later proofs. The state is therefore reset, and the proofs that failed verification are retried once.
@@ -8,12 +8,12 @@
 
 import { ZkraftError } from '../../../common/core/index.ts';
 import { threadCpuMs } from '../../../common/node/index.ts';
-import type { Witness } from '../../formats/index.ts';
+import type { Groth16Proof, Witness } from '../../formats/index.ts';
 import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { Sharing } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, selfCheckError, type TimedProof, witnessesOf } from '../proof-steps.ts';
-import { publicSignalsOf } from './groth16/index.ts';
+import { publicSignalsOf, type WitnessMsms } from './groth16/index.ts';
 import type { LoadedCircuit, WasmThread } from './thread.ts';
 
 export interface SliceItem {
@@ -35,11 +35,15 @@ interface ProvedItem extends TimedProof {
   readonly sharing: Sharing;
 }
 
+interface UnblindedItem extends Omit<ProvedItem, 'proof' | 'verifyMs'> {
+  readonly msms: WitnessMsms;
+}
+
 export type SliceOutcome = Pick<SliceItem, 'position'> & (ProvedItem | { readonly error: PackedError });
 
 /** Returns a proof or an error for each item, in order. A `witness_timeout` can end the list early. */
 export async function proveSlice(
-  thread: Pick<WasmThread, 'incremental' | 'verifyBatch'>,
+  thread: Pick<WasmThread, 'incremental' | 'blindAll' | 'verifyBatch'>,
   witnesses: Pick<WitnessProvider, 'createEach' | 'wipe'>,
   { circuit, stateAt, isNew, items }: SliceRequest,
 ): Promise<SliceOutcome[]> {
@@ -52,20 +56,19 @@ export async function proveSlice(
     items.map(({ input }) => input),
   );
 
-  const prove = async (i: number): Promise<ProvedItem> => {
+  const compute = async (i: number): Promise<UnblindedItem> => {
     const startedAtMs = performance.now();
     const cpuBeforeMs = threadCpuMs();
     const witness = await (creators[i] as () => Promise<Witness>)();
     try {
       const witnessDoneAtMs = performance.now();
       const publicSignals = publicSignalsOf(prepared, witness);
-      const { proof, sharing } = prover.prove(witness);
+      const { msms, sharing } = prover.computeMsms(witness);
       return {
-        proof,
+        msms,
         publicSignals,
         witnessMs: witnessDoneAtMs - startedAtMs,
         proveMs: performance.now() - witnessDoneAtMs,
-        verifyMs: 0,
         sharing: { ...sharing, cpuMs: threadCpuMs() - cpuBeforeMs },
       };
     } finally {
@@ -74,30 +77,47 @@ export async function proveSlice(
   };
 
   const results = new Map<number, ProvedItem | ZkraftError>();
+  /** Blinds and verifies the items, records their proofs, and returns the indices of the invalid ones. */
+  const finish = async (unblinded: readonly (readonly [number, UnblindedItem])[]): Promise<number[]> => {
+    const startedAtMs = performance.now();
+    const cpuBeforeMs = threadCpuMs();
+    const proofs = thread.blindAll(
+      prepared,
+      unblinded.map(([, { msms }]) => msms),
+    );
+    const claims = unblinded.map(([, { publicSignals }], n) => ({ proof: proofs[n] as Groth16Proof, publicSignals }));
+    const blindedAtMs = performance.now();
+    const bad = await thread.verifyBatch(verificationKey, claims);
+    const blindMs = (blindedAtMs - startedAtMs) / claims.length;
+    const verifyMs = (performance.now() - blindedAtMs) / claims.length;
+    const finishCpuMs = (threadCpuMs() - cpuBeforeMs) / claims.length;
+    unblinded.forEach(([i, { publicSignals, witnessMs, proveMs, sharing }], n) => {
+      results.set(i, {
+        proof: proofs[n] as Groth16Proof,
+        publicSignals,
+        witnessMs,
+        proveMs: proveMs + blindMs,
+        verifyMs,
+        sharing: { ...sharing, cpuMs: sharing.cpuMs + finishCpuMs },
+      });
+    });
+    return bad.flatMap(({ index }) => unblinded[index]?.[0] ?? []);
+  };
+
   const proveAll = async (indices: readonly number[]): Promise<number[]> => {
-    const proved: number[] = [];
+    const isFirstPass = results.size === 0;
+    const unblinded: [number, UnblindedItem][] = [];
     for (const i of indices) {
       try {
-        results.set(i, await prove(i));
-        proved.push(i);
+        unblinded.push([i, await compute(i)]);
       } catch (error) {
         results.set(i, ZkraftError.from(error));
         // Stop the first pass here, so that reporting this timeout is not delayed by later items that also time out.
-        if (ZkraftError.from(error).code === 'witness_timeout' && results.size === i + 1) break;
+        if (ZkraftError.from(error).code === 'witness_timeout' && isFirstPass) break;
       }
     }
     witnesses.wipe();
-    const startedAtMs = performance.now();
-    const cpuBeforeMs = threadCpuMs();
-    const claims = proved.map((i) => results.get(i) as ProvedItem);
-    const bad = claims.length === 0 ? [] : await thread.verifyBatch(verificationKey, claims);
-    const perItemMs = (performance.now() - startedAtMs) / claims.length;
-    const perItemCpuMs = (threadCpuMs() - cpuBeforeMs) / claims.length;
-    claims.forEach((claim, i) => {
-      const sharing = { ...claim.sharing, cpuMs: claim.sharing.cpuMs + perItemCpuMs };
-      results.set(proved[i] as number, { ...claim, verifyMs: perItemMs, sharing });
-    });
-    return bad.map(({ index }) => proved[index] as number);
+    return unblinded.length === 0 ? [] : await finish(unblinded);
   };
 
   const invalid = await proveAll([...items.keys()]);

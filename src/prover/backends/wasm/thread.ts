@@ -11,14 +11,14 @@ import type { BadProof, UncheckedClaim } from '../../types.ts';
 import type { ThreadVerifier } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import {
-  blindMsms,
+  blindAll,
   type PrepareCalls,
   type PreparedCircuit,
   prepareCalls,
   proveGroth16,
   type WitnessMsms,
 } from './groth16/index.ts';
-import { type IncrementalProof, IncrementalProver } from './incremental-prover.ts';
+import { IncrementalProver } from './incremental-prover.ts';
 import type { PrepareRunner } from './loaded-key.ts';
 
 /** The data that each thread receives at startup. */
@@ -37,9 +37,9 @@ export class ProofFinisher implements ThreadVerifier {
     this.verifier = verifier;
   }
 
-  /** Builds an unverified proof from unblinded MSM results. */
-  blind(circuit: PreparedCircuit, msms: WitnessMsms): Groth16Proof {
-    return blindMsms(circuit, msms, { curve: this.verifier });
+  /** Builds an unverified proof from each witness's MSM results, with its own blinding factors. */
+  blindAll(circuit: PreparedCircuit, msms: readonly WitnessMsms[]): Groth16Proof[] {
+    return blindAll(circuit, msms, { curve: this.verifier });
   }
 
   async warm(verificationKey: VerificationKey): Promise<void> {
@@ -81,8 +81,7 @@ export class WasmThread extends ProofFinisher {
   }
 
   /** Returns an incremental prover that continues from the state at address `stateAt`. */
-  incremental(circuit: PreparedCircuit, stateAt: number): { reset(): void; prove(witness: Witness): IncrementalProof } {
-    const prover = new IncrementalProver(this.kernels, circuit, stateAt);
-    return { reset: () => prover.reset(), prove: (witness) => prover.prove(witness, { curve: this.verifier }) };
+  incremental(circuit: PreparedCircuit, stateAt: number): IncrementalProver {
+    return new IncrementalProver(this.kernels, circuit, stateAt);
   }
 }

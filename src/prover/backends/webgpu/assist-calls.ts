@@ -67,10 +67,12 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
    */
   async 'blind-slice'({ circuit, msms, items, gpuMs }: BlindSlice): Promise<(TimedProof | undefined)[]> {
     const startedAtMs = performance.now();
-    const blinded = items.map((item, i) => {
-      const points = readMsmResult(msms.subarray(i * MSM_RESULT_BYTES, (i + 1) * MSM_RESULT_BYTES));
-      return points && { ...item, proof: thread.blind(circuit.prepared, points) };
-    });
+    const points = items.map((_, i) => readMsmResult(msms.subarray(i * MSM_RESULT_BYTES, (i + 1) * MSM_RESULT_BYTES)));
+    const proofs = thread.blindAll(
+      circuit.prepared,
+      points.filter((each) => each !== undefined),
+    );
+    const blinded = items.map((item, i) => points[i] && { proof: proofs.shift() as TimedProof['proof'], ...item });
     const blindedAtMs = performance.now();
     const claims = blinded.filter((claim) => claim !== undefined);
     const bad = claims.length === 0 ? [] : await thread.verifyBatch(circuit.verificationKey, claims);

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { R } from '../../../../src/common/index.ts';
 import { Fr, G2, isInG2 } from '../../../../src/prover/bn254/index.ts';
+import { factorOutsideG2, splitForG2 } from '../../../../src/prover/pairing/split-scalars.ts';
 import { withB2Component } from '../../../support/altered-points.ts';
 import { chainCircuit } from '../../../support/chain-circuit.ts';
 import { cachedSetup } from '../../../support/compiled-circuits.ts';
@@ -37,16 +38,16 @@ it('snarkjs accepts the proof with which the others are compared', async () => {
   assert.equal(await snarkjsVerify(verificationKey, intact.publicSignals, expected), true);
 });
 
+/** Returns a scalar whose parts map a point of `order` to infinity. A small change alters only the first part. */
+const scalarThatRemoves = (order: bigint): bigint => R / 7n - (factorOutsideG2(splitForG2(R / 7n)) % order);
+
 it('no blinding factor removes a component of small order from B [mutant:blinding-removes-component]', async () => {
   for (const order of SMALL_ORDERS) {
     const altered = withB2Component(zkey, UNUSED, pointOfOrder(order));
     const harness = await ProofHarness.create('int2', altered, wtnsOf(1n), 'plain');
-    // In the second case, the next integer that represents 1 / r is a multiple of the order.
-    for (const inverse of [order << 200n, ((R / order + 1n) * order) % R]) {
-      const blinding = { r: Fr.inverse(inverse), s: 7n };
-      await assert.rejects(harness.verify(verificationKey, harness.prove(blinding), harness.publicSignals), OUTSIDE);
-      assert.equal(await intact.verify(verificationKey, intact.prove(blinding), intact.publicSignals), true);
-    }
+    const blinding = { r: Fr.inverse(scalarThatRemoves(order)), s: 7n };
+    await assert.rejects(harness.verify(verificationKey, harness.prove(blinding), harness.publicSignals), OUTSIDE);
+    assert.equal(await intact.verify(verificationKey, intact.prove(blinding), intact.publicSignals), true);
   }
 });
 

@@ -10,6 +10,7 @@ import {
 } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
 import { isSourceInSubgroup, type PointSource } from '../../../msm/index.ts';
+import { multiplyOnTwist, multiplyPointBytes } from '../../../pairing/multiply-point.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
 import type { RowCounts } from '../../../polynomials/sparse-rows.ts';
 import { QuotientBuilder } from '../quotient.ts';
@@ -36,7 +37,8 @@ export function requireMatchingHeader(
  * `workAt` is the address of `sourceCheckBytes` bytes.
  */
 export function checkPoints(kernels: Kernels, verifier: Verifier, source: PointSource, workAt: number): void {
-  const multiply = (point: G2Point, scalar: bigint) => verifier.combineG2([point, scalar], [null, 0n]);
+  const multiply = (point: G2Point, scalar: bigint): G2Point =>
+    verifier.withSecretScratch(multiplyPointBytes, (own, at) => multiplyOnTwist(own, point, scalar, at));
   // The subgroup test is batched, so it cannot identify the offending point.
   if (!isSourceInSubgroup(kernels, source, workAt, multiply))
     rejectPoint(source.name, 'has points outside the subgroup of order r', 'key_refused');

@@ -5,8 +5,7 @@
  * The proof area and all scratch space contain secrets, so callers that run the steps individually must wipe that
  * memory.
  */
-import { invariant, readInteger, viewOf } from '../../../../common/core/index.ts';
-import { COFACTOR_PRIMES, Fq2, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
+import { invariant } from '../../../../common/core/index.ts';
 import { type Groth16Proof, type Witness, witnessValue } from '../../../formats/index.ts';
 import { type Kernels, WORDS_BYTES } from '../../../kernels/core.ts';
 import { aligned, wipeMemory } from '../../../kernels/memory-regions.ts';
@@ -14,8 +13,6 @@ import {
   addPoints,
   BucketMsm,
   countFullScalars,
-  g1Of,
-  g2Of,
   groupEqualScalars,
   groupingWork,
   type PlainPoint,
@@ -26,9 +23,8 @@ import {
   tableBytes,
   withoutMultiples,
 } from '../../../msm/index.ts';
-import type { Verifier } from '../../../pairing/verifier.ts';
 import { computeHScalars } from '../quotient.ts';
-import { type RandomSource, sampleScalar } from '../scalars.ts';
+import { type BlindingContext, blindMsms, type WitnessMsms } from './blind.ts';
 import {
   type KeyPlan,
   MSM_NAMES,
@@ -125,16 +121,6 @@ export function computeMsm(
   return { point, additions };
 }
 
-/**
- * The MSM results of a witness before blinding, with null for the point at infinity. The field `c` is the sum of the
- * MSMs over the key's C points and H points.
- */
-export interface WitnessMsms {
-  readonly a: PlainPoint | null;
-  readonly b2: PlainPoint | null;
-  readonly c: PlainPoint | null;
-}
-
 export interface PartResult {
   readonly name: MsmName;
   readonly point: PlainPoint | null;
@@ -148,65 +134,6 @@ export function sumParts(parts: readonly PartResult[]): WitnessMsms {
       .map(({ point }) => point)
       .reduce(addPoints, null);
   return { a: sum('a'), b2: sum('b2'), c: sum('c', 'h') };
-}
-
-/** The arithmetic and randomness for blinding a proof. */
-export interface BlindingContext {
-  readonly curve: Pick<Verifier, 'multiplyG1' | 'combineG2'>;
-  /** Source of the blinding factors, which are sampled in the order r, s. Only tests replace the system CSPRNG. */
-  readonly random?: RandomSource | undefined;
-}
-
-/**
- * Builds a zero-knowledge proof by rerandomizing the unblinded proof (A0, B0, C0) with fresh factors r != 0 and s:
- *
- *   A0 = alpha + msms.a      B0 = beta + msms.b2        C0 = msms.c
- *   A  = r A0                B  = (B0 + s delta) / r    C  = C0 + s A0
- *
- * Alpha, beta and delta are points of the key. The result has the distribution of a conventionally blinded proof
- * (Baghery, Kohlweiss, Siim and Volkhov, eprint 2020/811), but needs no MSM over the key's B1 points. See
- * docs/design/kernels.md.
- *
- * An invalid key can make a point of the proof the point at infinity. That point is encoded as (0, 0), which the
- * verifier rejects, so that every invalid proof fails at the same step and with the same error.
- */
-export function blindMsms({ key }: KeyPlan, msms: WitnessMsms, { curve, random }: BlindingContext): Groth16Proof {
-  const { alpha1, beta2, delta2 } = key.header;
-  const scalar = new Uint8Array(WORDS_BYTES);
-  const sample = (): bigint => {
-    sampleScalar(scalar, random);
-    return readInteger(viewOf(scalar), 0);
-  };
-  const r = sample();
-  const s = sample();
-  scalar.fill(0);
-  invariant(r !== 0n, 'a working random source does not produce the blinding factor 0');
-  const inverse = Fr.inverse(r);
-  const unblindedA = G1.add(alpha1, g1Of(msms.a));
-  const a = curve.multiplyG1(unblindedA, r);
-  const unblindedB = G2.add(beta2, g2Of(msms.b2));
-  const b = curve.combineG2([unblindedB, coprimeToCofactor(inverse)], [delta2, Fr.mul(s, inverse)]);
-  const c = G1.add(g1Of(msms.c), curve.multiplyG1(unblindedA, s));
-  return {
-    pi_a: g1ToJson(a ?? { x: 0n, y: 0n }),
-    pi_b: g2ToJson(b ?? { x: Fq2.zero, y: Fq2.zero }),
-    pi_c: g1ToJson(c ?? { x: 0n, y: 0n }),
-    protocol: 'groth16',
-    curve: 'bn128',
-  };
-}
-
-/**
- * Returns the smallest integer that equals `scalar` in Fr and is coprime to the cofactor of G2.
- *
- * The B2 points of a malicious key can give B0 a component outside G2. A multiple of that component's order would remove
- * it, so the proof would verify only for some values of r, and its r would reveal that the component was there. With a
- * coprime factor, B is outside G2 exactly if B0 is.
- */
-function coprimeToCofactor(scalar: bigint): bigint {
-  let factor = scalar;
-  while (COFACTOR_PRIMES.some((prime) => factor % prime === 0n)) factor += Fr.modulus;
-  return factor;
 }
 
 /** Computes a complete, unverified proof on the calling thread, then wipes the proof area at address `at`. */
