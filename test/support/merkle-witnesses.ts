@@ -4,7 +4,7 @@ import { R } from '../../src/common/index.ts';
 import type { Hash2 } from '../../src/prover/bn254/index.ts';
 import {
   indexBits,
-  type MerklePathValues,
+  type MerkleInputs,
   MerkleWitnessGenerator,
   mapMerkleWires,
   merkleInput,
@@ -58,7 +58,7 @@ export interface TreeStatement {
   readonly externalHash: bigint;
 }
 
-export function pathOf({ tree, leaves, leafIndex, externalHash }: TreeStatement): MerklePathValues {
+export function pathOf({ tree, leaves, leafIndex, externalHash }: TreeStatement): MerkleInputs {
   const { root, siblings } = tree.path(leafIndex);
   return {
     root,
@@ -66,7 +66,6 @@ export function pathOf({ tree, leaves, leafIndex, externalHash }: TreeStatement)
     externalHash,
     leaf: leaves[leafIndex] as bigint,
     pathBits: indexBits(leafIndex, tree.depth).map(BigInt),
-    nodes: tree.nodes(leafIndex),
   };
 }
 

@@ -23,7 +23,6 @@ function zeroRoots(hash: Hash2, height: number): readonly bigint[] {
 }
 
 function hashPairs(hash: Hash2, nodes: readonly bigint[]): bigint[] {
-  if (hash.pairs) return hash.pairs(nodes);
   const hashes: bigint[] = [];
   for (let at = 0; at < nodes.length; at += 2) hashes.push(hash(nodes[at] as bigint, nodes[at + 1] as bigint));
   return hashes;

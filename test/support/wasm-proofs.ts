@@ -37,9 +37,11 @@ const curve = await Verifier.create((await selectKernels('auto')).kernel);
 export function fixedBlinding(...blindings: readonly Blinding[]): BlindingContext {
   const draws = blindings.flatMap(({ r, s }) => [r, s]);
   const random: RandomSource = (bytes) => {
-    const drawn = draws.shift();
-    if (drawn === undefined) throw new Error('the prover sampled more than two random values for a proof');
-    writeInteger(viewOf(bytes), 0, drawn);
+    for (let at = 0; at < bytes.length; at += 32) {
+      const drawn = draws.shift();
+      if (drawn === undefined) throw new Error('the prover sampled more than two random values for a proof');
+      writeInteger(viewOf(bytes), at, drawn);
+    }
   };
   return { curve, random };
 }

@@ -4,11 +4,7 @@ import { poseidon } from '../../common/core/index.ts';
 export { applyMatrix, POSEIDON_FULL_ROUNDS, poseidonParameters } from '../../common/core/index.ts';
 
 /** A pure hash of two field elements. zkraft always uses circomlib's Poseidon(2). */
-export interface Hash2 {
-  (left: bigint, right: bigint): bigint;
-  /** Optional vectorized form that hashes consecutive pairs from an even number of nodes. */
-  readonly pairs?: (nodes: readonly bigint[]) => bigint[];
-}
+export type Hash2 = (left: bigint, right: bigint) => bigint;
 
 export const POSEIDON_WIDTH = 3;
 export const POSEIDON_PARTIAL_ROUNDS = 57;

@@ -1,7 +1,7 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
 export * from './kernels.ts';
 export { findFailingKernel } from './known-answers.ts';
-export { createLaneHash, LaneHasher } from './lane-hash.ts';
+export { LaneHasher } from './lane-hash.ts';
 export {
   BATCH,
   FIELD_CELL_STRIDE,

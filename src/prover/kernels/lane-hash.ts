@@ -13,7 +13,6 @@ import {
   writeInteger,
   ZkraftError,
 } from '../../common/core/index.ts';
-import type { Hash2 } from '../bn254/index.ts';
 import { HASH_WORK_PACKS, hashParameterList, partialRounds, writePacks } from './hash-parameters.ts';
 import { createKernelMemory, instantiateKernels, type KernelModule, type Kernels } from './kernels.ts';
 import { RESERVED_BYTES, WORDS_BYTES } from './layout-constants.ts';
@@ -103,11 +102,4 @@ export class LaneHasher {
     this.hashWords(words.subarray(0, words.length / arity), words, arity);
     return Array.from({ length: elements.length / arity }, (_, i) => readInteger(view, i * WORDS_BYTES));
   }
-}
-
-/** Creates a BigInt hash function whose `pairs` method hashes a complete tree level in bulk. */
-export async function createLaneHash(module: KernelModule): Promise<Hash2> {
-  const hasher = await LaneHasher.create(module);
-  const hash = (left: bigint, right: bigint): bigint => hasher.hashElements([left, right])[0] as bigint;
-  return Object.assign(hash, { pairs: (nodes: readonly bigint[]) => hasher.hashElements(nodes) });
 }

@@ -161,12 +161,14 @@ export class MemoryRegions {
   }
 }
 
-/**
- * Zeroes `bytes` bytes at address `at`, which must be 8-byte aligned. V8 fills shared arrays element by element, so
- * filling 64-bit elements is much faster than filling bytes.
- */
+/** Zeroes `bytes`. V8 fills shared arrays element by element, so filling 64-bit elements is much faster than filling bytes. */
+export function wipeBytes(bytes: Uint8Array): void {
+  const words = bytes.byteOffset % 8 === 0 ? Math.floor(bytes.length / 8) : 0;
+  if (words > 0) new BigUint64Array(bytes.buffer, bytes.byteOffset, words).fill(0n);
+  bytes.fill(0, 8 * words);
+}
+
+/** Zeroes `bytes` bytes at address `at`. */
 export function wipeMemory(memory: WebAssembly.Memory, at: number, bytes: number): void {
-  const words = Math.floor(bytes / 8);
-  new BigUint64Array(memory.buffer, at, words).fill(0n);
-  new Uint8Array(memory.buffer, at + 8 * words, bytes - 8 * words).fill(0);
+  wipeBytes(new Uint8Array(memory.buffer, at, bytes));
 }

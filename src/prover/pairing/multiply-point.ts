@@ -200,11 +200,12 @@ export class PointMultiplier {
   }
 
   /** Computes the affine product for the halves of each lane. Returns false if the formulas failed. */
-  #sumG1Cells(...lanes: readonly (readonly bigint[])[]): boolean {
+  #sumG1Cells(firstHalves: readonly bigint[], secondHalves: readonly bigint[]): boolean {
     const memory = this.#memory;
     const { exports: k, packBytes, cellBytes } = memory;
     const sum = this.#sum;
-    const [first, second] = lanes.map((halves) => halves.flatMap(oddDigits)) as [number[], number[]];
+    const first = oddDigits(firstHalves);
+    const second = oddDigits(secondHalves);
     const places = HALF_BITS / G1_DIGIT_BITS;
     for (let place = 0; place < places; place++) {
       if (place > 0) for (let bit = 0; bit < G1_DIGIT_BITS; bit++) k.j1_double(sum, this.#work);
@@ -227,12 +228,12 @@ export class PointMultiplier {
     const memory = this.#memory;
     const { exports: k, packBytes } = memory;
     const sum = this.#sum;
-    const rows = terms.flatMap(([{ at, width }, parts]) =>
-      parts.map((part, i) => ({
-        multiples: this.#pointAt(at as number, i * 2 ** (width - 2)),
-        digits: windowForm(part, width),
-      })),
-    );
+    const rows: { readonly multiples: number; readonly digits: readonly number[] }[] = [];
+    for (const [{ at, width }, parts] of terms) {
+      parts.forEach((part, i) => {
+        rows.push({ multiples: this.#pointAt(at as number, i << (width - 2)), digits: windowForm(part, width) });
+      });
+    }
     let isStarted = false;
     for (let bit = Math.max(...rows.map(({ digits }) => digits.length)) - 1; bit >= 0; bit--) {
       if (isStarted) k.j2_double(sum, this.#work);
@@ -296,15 +297,18 @@ export class PointMultiplier {
 const HALF_MAX = (1n << BigInt(HALF_BITS)) - 1n;
 
 /**
- * Returns the odd base-16 digits in [-15, 15] of an odd half, most significant first. If (half + HALF_MAX) / 2 has the
+ * Returns the odd base-16 digits in [-15, 15] of each odd half in turn, most significant first. If (half + HALF_MAX) / 2 has the
  * digits n_j, then the half has the digits 2 n_j - 15.
  */
-function oddDigits(half: bigint): number[] {
-  const shifted = (half + HALF_MAX) >> 1n;
+function oddDigits(halves: readonly bigint[]): number[] {
   const digits: number[] = [];
-  for (let from = HALF_BITS - 32; from >= 0; from -= 32) {
-    const word = Number(BigInt.asUintN(32, shifted >> BigInt(from)));
-    for (let bit = 32 - G1_DIGIT_BITS; bit >= 0; bit -= G1_DIGIT_BITS) digits.push(2 * ((word >>> bit) & 15) - 15);
+  for (const half of halves) {
+    const text = ((half + HALF_MAX) >> 1n).toString(16).padStart(HALF_BITS / G1_DIGIT_BITS, '0');
+    for (let i = 0; i < text.length; i++) {
+      const code = text.charCodeAt(i);
+      // The codes of the letters a to f have bit 6 set, and end in 1 to 6.
+      digits.push(2 * ((code & 15) + 9 * (code >> 6)) - 15);
+    }
   }
   return digits;
 }

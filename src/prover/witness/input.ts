@@ -65,10 +65,9 @@ function numericPrimitive(value: object): bigint | number | undefined {
 export function readSignals(input: CircuitInput): Map<string, bigint[]> {
   const signals = new Map<string, bigint[]>();
   for (const { name, length, valueAt } of flattenSignals(cloneableInput(input))) {
-    signals.set(
-      name,
-      Array.from({ length }, (_, i) => valueAt(i)),
-    );
+    const values: bigint[] = [];
+    for (let i = 0; i < length; i++) values.push(valueAt(i));
+    signals.set(name, values);
   }
   return signals;
 }

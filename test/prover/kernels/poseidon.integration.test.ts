@@ -9,7 +9,6 @@ import { R } from '../../../src/common/index.ts';
 import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/bn254/index.ts';
 import {
   createKernelMemory,
-  createLaneHash,
   fullSboxPack,
   instantiateKernels,
   type Kernels,
@@ -119,14 +118,6 @@ describe('LaneHasher', () => {
     assert.throws(() => hasher.hashElements([1n, 2n, 3n]), /multiple of the arity/);
     assert.throws(() => hasher.hashWords(new Uint8Array(32), new Uint8Array(64), 3), /one tuple/);
     assert.throws(() => hasher.hashElements(new Array(17).fill(0n), 17), /1 to 16 inputs/);
-  });
-
-  it('the function returned by createLaneHash hashes single pairs and lists of pairs', async () => {
-    for (const name of KERNEL_NAMES) {
-      const hash = await createLaneHash(await loadKernelModule(name));
-      assert.equal(hash(R - 1n, 1n), poseidon2Reference(R - 1n, 1n), name);
-      assert.deepEqual(hash.pairs?.([1n, 2n, 3n, 4n]), [poseidon2Reference(1n, 2n), poseidon2Reference(3n, 4n)]);
-    }
   });
 
   it('LaneHasher still returns correct hashes after it receives non-canonical 256-bit input', async () => {

@@ -6,16 +6,13 @@ import { SCALAR_BYTES } from '../../formats/index.ts';
 export type RandomSource = (bytes: Uint8Array) => void;
 
 const systemRandom: RandomSource = (bytes) => {
-  // The target can be shared memory, which the generator does not fill.
   const sample = secureRandomBytes(bytes.length);
   bytes.set(sample);
   sample.fill(0);
 };
 
-/**
- * Mask for a sample's top byte. A masked sample has 254 bits, so about three in four samples are below the modulus r.
- */
-const TOP_BITS = 0x3f;
+/** Size of a sample. About three in four samples are below the modulus r. */
+const SAMPLE_BITS = 254;
 /**
  * Maximum number of samples per scalar. With a working random source, the probability that every sample is rejected is
  * at most 2^-256.
@@ -23,18 +20,23 @@ const TOP_BITS = 0x3f;
 const ATTEMPTS_MAX = 128;
 
 /**
- * Writes a uniformly random element of the scalar field Fr to `target` as 32 little-endian bytes. Uses rejection
- * sampling, because modular reduction would be biased. The range check copies each sample to a BigInt, which cannot be
- * wiped.
+ * Returns `count` independent, uniformly random elements of the scalar field Fr, as BigInts, which cannot be wiped. Uses
+ * rejection sampling, because modular reduction would be biased. A call of the system's generator costs more than its
+ * bytes, so each attempt draws 32 little-endian bytes for every scalar that is still missing.
  */
-export function sampleScalar(target: Uint8Array, random: RandomSource = systemRandom): void {
-  if (target.length !== SCALAR_BYTES)
-    throw new RangeError(`the target buffer for a scalar must have ${SCALAR_BYTES} bytes, got ${target.length}`);
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    random(target);
-    target[SCALAR_BYTES - 1] = (target[SCALAR_BYTES - 1] as number) & TOP_BITS;
-    if (readInteger(viewOf(target), 0) < R) return;
+export function sampleScalars(count: number, random: RandomSource = systemRandom): bigint[] {
+  const scalars: bigint[] = [];
+  for (let attempt = 0; scalars.length < count; attempt++) {
+    if (attempt === ATTEMPTS_MAX)
+      throw new Error(`the random source produced no scalar below r (the field modulus) in ${ATTEMPTS_MAX} attempts`);
+    const bytes = new Uint8Array((count - scalars.length) * SCALAR_BYTES);
+    const view = viewOf(bytes);
+    random(bytes);
+    for (let at = 0; at < bytes.length; at += SCALAR_BYTES) {
+      const sample = BigInt.asUintN(SAMPLE_BITS, readInteger(view, at));
+      if (sample < R) scalars.push(sample);
+    }
+    bytes.fill(0);
   }
-  target.fill(0);
-  throw new Error(`the random source produced no scalar below r (the field modulus) in ${ATTEMPTS_MAX} attempts`);
+  return scalars;
 }

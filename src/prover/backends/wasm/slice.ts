@@ -9,6 +9,7 @@
 import { ZkraftError } from '../../../common/core/index.ts';
 import { threadCpuMs } from '../../../common/node/index.ts';
 import type { Groth16Proof, Witness } from '../../formats/index.ts';
+import { wipeBytes } from '../../kernels/memory-regions.ts';
 import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { Sharing } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
@@ -72,7 +73,7 @@ export async function proveSlice(
         sharing: { ...sharing, cpuMs: threadCpuMs() - cpuBeforeMs },
       };
     } finally {
-      witness.values.fill(0);
+      wipeBytes(witness.values);
     }
   };
 

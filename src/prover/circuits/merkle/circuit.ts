@@ -3,7 +3,6 @@
  */
 
 import { ZkraftError } from '../../../common/core/index.ts';
-import type { Hash2 } from '../../bn254/index.ts';
 import { indexBits } from '../../trees/path.ts';
 import { checkDepth, MERKLE_DEPTH_MAX } from '../../trees/shape.ts';
 import type { CircuitInput, MerklePath } from '../../types.ts';
@@ -120,11 +119,6 @@ export interface MerkleInputs {
   readonly pathBits: readonly bigint[];
 }
 
-export interface MerklePathValues extends MerkleInputs {
-  /** The leaf and its ancestors, excluding the root. */
-  readonly nodes: readonly bigint[];
-}
-
 const INPUT_NAMES = ['root', 'externalHash', 'leaf', 'siblings', 'pathBits'] as const;
 
 /**
@@ -153,30 +147,4 @@ export function readMerkleInputs(input: CircuitInput, depth: number): MerkleInpu
     if (error instanceof ZkraftError) return undefined;
     throw error;
   }
-}
-
-/**
- * Returns the leaf and its ancestors, excluding the root, for each path. The paths must have the same depth. The nodes
- * of one level are hashed together to fill the SIMD lanes, and consecutive paths share the hashes of their common
- * ancestors. Any path bit other than 1 is treated as 0.
- */
-export function nodesOnPaths(hash: Hash2, paths: readonly MerkleInputs[]): bigint[][] {
-  const nodes = paths.map(({ leaf }) => [leaf]);
-  const depth = paths[0]?.siblings.length ?? 0;
-  for (let level = 0; level < depth - 1; level++) {
-    const pairs: [bigint, bigint][] = [];
-    const pairOfPath = paths.map(({ pathBits, siblings }, i) => {
-      const node = nodes[i]?.[level] as bigint;
-      const sibling = siblings[level] as bigint;
-      const isRightChild = pathBits[level] === 1n;
-      const left = isRightChild ? sibling : node;
-      const right = isRightChild ? node : sibling;
-      const last = pairs.at(-1);
-      if (last?.[0] !== left || last[1] !== right) pairs.push([left, right]);
-      return pairs.length - 1;
-    });
-    const parents = hash.pairs?.(pairs.flat()) ?? pairs.map((pair) => hash(...pair));
-    for (const [i, pair] of pairOfPath.entries()) nodes[i]?.push(parents[pair] as bigint);
-  }
-  return nodes;
 }

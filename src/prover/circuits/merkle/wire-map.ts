@@ -17,14 +17,11 @@ const LEVELS_AT = 6;
 
 /** Offsets of one tree level's values in the value table. Poseidon's intermediate values (`trace`) come last. */
 export const LEVEL_VALUES = { sibling: 0, pathBit: 1, node: 2, left: 3, right: 4, parent: 5, trace: 6 } as const;
-export const VALUES_PER_LEVEL = LEVEL_VALUES.trace + POSEIDON_TRACE_PACKS;
+const VALUES_PER_LEVEL = LEVEL_VALUES.trace + POSEIDON_TRACE_PACKS;
 
 export const levelValue = (level: number, value: number): number => LEVELS_AT + level * VALUES_PER_LEVEL + value;
 
-/**
- * Number of field elements in the value table. The table has room for 32 levels, which is enough even when the depth is
- * rounded up to a multiple of the SIMD lane count.
- */
+/** Number of field elements in the value table of the deepest circuit. */
 export const VALUES_MAX = levelValue(MERKLE_DEPTH_MAX, 0);
 /** Upper bound on the wire count. The circuit has fewer wires than the value table has entries. */
 export const WIRES_MAX = VALUES_MAX;

@@ -2,11 +2,11 @@
  * The built-in witness generator for the Merkle circuit. The generator uses the Poseidon kernels and produces the same
  * bytes as circom's witness calculator in about a tenth of the time.
  *
- * The caller supplies the nodes on the path, so the levels can be hashed in parallel SIMD lanes. The generator then
- * checks that each level's hash equals the next node on the path. All results are written to a value table and then
- * copied to the wires according to the wire map (see wire-map.ts).
+ * Each level of a path needs the hash of the level below, so the SIMD lanes hash two paths side by side. Each lane has a
+ * value table, from which the wires are copied according to the wire map (see wire-map.ts). A level is hashed only if its
+ * inputs differ from those in the tables, so neighbouring leaves share the work for their upper levels.
  */
-import { invariant, R, readInteger, writeInteger, ZkraftError } from '../../../common/core/index.ts';
+import { invariant, R, writeInteger, ZkraftError } from '../../../common/core/index.ts';
 import { sha256Hex } from '../../../common/node/index.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
 import type { Witness } from '../../formats/index.ts';
@@ -21,40 +21,36 @@ import {
   WORDS_BYTES,
   writePoseidonParameters,
 } from '../../kernels/index.ts';
-import { createLaneHash } from '../../kernels/lane-hash.ts';
 import type { WireMap } from '../../types.ts';
 import type { WitnessGenerator } from '../../witness/generator.ts';
 import type { WitnessCalculator } from '../../witness/index.ts';
-import { type MerklePathValues, nodesOnPaths, readMerkleInputs } from './circuit.ts';
-import { LEVEL_VALUES, levelValue, VALUES, VALUES_MAX, VALUES_PER_LEVEL, WIRES_MAX } from './wire-map.ts';
+import { type MerkleInputs, readMerkleInputs } from './circuit.ts';
+import { LEVEL_VALUES, levelValue, VALUES, VALUES_MAX, WIRES_MAX } from './wire-map.ts';
 
 const WORDS_U32 = WORDS_BYTES / 4;
 const SOURCE_BYTES = 4;
-const LEVEL_BYTES = VALUES_PER_LEVEL * WORDS_BYTES;
+const TABLE_BYTES = VALUES_MAX * WORDS_BYTES;
 /**
  * Scratch space in packs (one field element per SIMD lane): 3 for the hash inputs and output, 6 for Poseidon and 17 for
  * an inversion.
  */
 const PACKS = 3 + 6 + 17;
 
-/** Combines a `MerkleWitnessGenerator` with a hasher that computes the nodes on the paths. */
+/** Creates a generator that parses the inputs, and hashes each path together with the next one. */
 export async function createMerkleGenerator(module: KernelModule): Promise<WitnessGenerator> {
-  const hash = await createLaneHash(module);
   const generator = await MerkleWitnessGenerator.create(module);
   return {
     prepare(_circuitId, map, inputs) {
       const paths = inputs.map((input) => readMerkleInputs(input, map.depth));
-      const wellFormed = paths.filter((path) => path !== undefined);
-      let nodes: bigint[][] | undefined;
-      return paths.map((path) => () => {
-        nodes ??= nodesOnPaths(hash, wellFormed);
-        if (path === undefined) return undefined;
-        return generator.generateNext(map, { ...path, nodes: nodes[wellFormed.indexOf(path)] as bigint[] });
-      });
+      return paths.map((path, i) => () => path && generator.generateNext(map, path, paths[i + 1]));
     },
     wipe: () => generator.wipe(),
   };
 }
+
+/** Returns whether a path meets the constraints that need no hash. */
+const isWellFormed = ({ leaf, pathBits }: MerkleInputs): boolean =>
+  leaf !== 0n && pathBits.every((bit) => bit === 0n || bit === 1n);
 
 export class MerkleWitnessGenerator {
   readonly #kernels: Kernels;
@@ -62,8 +58,12 @@ export class MerkleWitnessGenerator {
   readonly #valuesAt: number;
   readonly #sourcesAt: number;
   readonly #witnessAt: number;
-  /** Wire map of the path that is currently in the value table. */
+  readonly #view: DataView;
+  readonly #words: Int32Array;
+  /** Wire map of the paths that are currently in the value tables. */
   #currentMap: WireMap | undefined;
+  /** The path in each lane's value table. */
+  #paths: readonly MerkleInputs[] = [];
 
   /** Creates a generator that has exclusive use of `memory` and grows it to about 1 MB. */
   static async create(module: KernelModule, memory = createKernelMemory()): Promise<MerkleWitnessGenerator> {
@@ -77,10 +77,12 @@ export class MerkleWitnessGenerator {
     this.#kernels = kernels;
     this.#packsAt = RESERVED_BYTES + poseidonParameterBytes(kernels);
     this.#valuesAt = this.#packsAt + (PACKS + POSEIDON_TRACE_PACKS) * kernels.packBytes;
-    this.#sourcesAt = this.#valuesAt + VALUES_MAX * WORDS_BYTES;
+    this.#sourcesAt = this.#valuesAt + kernels.lanes * TABLE_BYTES;
     this.#witnessAt = this.#sourcesAt + WIRES_MAX * SOURCE_BYTES;
     const missing = this.#witnessAt + WIRES_MAX * WORDS_BYTES - kernels.memory.buffer.byteLength;
     if (missing > 0) kernels.memory.grow(Math.ceil(missing / 65_536));
+    this.#view = new DataView(kernels.memory.buffer);
+    this.#words = new Int32Array(kernels.memory.buffer);
   }
 
   /**
@@ -90,7 +92,7 @@ export class MerkleWitnessGenerator {
    *
    * Returns undefined if the path does not satisfy the circuit. Run the witness calculator to obtain the error.
    */
-  generate(map: WireMap, path: MerklePathValues): Witness | undefined {
+  generate(map: WireMap, path: MerkleInputs): Witness | undefined {
     this.wipe();
     try {
       return this.generateNext(map, path);
@@ -100,107 +102,135 @@ export class MerkleWitnessGenerator {
   }
 
   /**
-   * Generates a witness like `generate`, but reuses the hashes of levels that are unchanged from the previous path.
-   * Intermediate values remain in memory until `wipe` is called.
+   * Generates a witness like `generate`, but reuses the hashes of levels that are unchanged from earlier paths. The path
+   * `following` is hashed in the spare lane, so a next call for that same object only copies the wires. Intermediate
+   * values remain in memory until `wipe` is called.
    */
-  generateNext(map: WireMap, path: MerklePathValues): Witness | undefined {
-    const { depth, sources, packs } = map;
-    invariant(
-      [path.siblings, path.pathBits, path.nodes].every(({ length }) => length === depth),
-      'the path length must equal the circuit depth',
-    );
+  generateNext(map: WireMap, path: MerkleInputs, following = path): Witness | undefined {
+    if (!isWellFormed(path)) return undefined;
+    if (this.#currentMap !== map) this.#switchMap(map);
+    try {
+      if (!this.#paths.includes(path)) this.#computeTables(map, [path, isWellFormed(following) ? following : path]);
+    } catch (error) {
+      // Wipe the value tables, because they may hold new inputs with stale hashes that the next call would reuse.
+      this.wipe();
+      throw error;
+    }
+    const lane = this.#paths.indexOf(path);
+    const top = levelValue(map.depth - 1, LEVEL_VALUES.parent);
+    if (!this.#areEqual(lane, top, VALUES.root)) return undefined;
+    const { memory, exports } = this.#kernels;
+    const wires = map.sources.length;
+    exports.words_gather(this.#witnessAt, this.#at(0, lane), this.#sourcesAt, wires);
+    return { wires, values: new Uint8Array(memory.buffer, this.#witnessAt, wires * WORDS_BYTES) };
+  }
+
+  /** Zeroes the intermediate values of the last paths, but not the returned witness. */
+  wipe(): void {
+    if (this.#currentMap === undefined) return;
+    const { lanes, exports } = this.#kernels;
+    const values = levelValue(this.#currentMap.depth, 0);
+    exports.words_clear(this.#packsAt, Math.ceil((this.#valuesAt - this.#packsAt) / WORDS_BYTES));
+    for (let lane = 0; lane < lanes; lane++) exports.words_clear(this.#at(0, lane), values);
+    this.#currentMap = undefined;
+    this.#paths = [];
+  }
+
+  #switchMap(map: WireMap): void {
+    const { sources, packs } = map;
     invariant(
       sources.length <= WIRES_MAX && packs.every((pack) => pack < POSEIDON_TRACE_PACKS),
       'the wire map must not exceed the capacity of the witness generator',
     );
-    if (path.leaf === 0n || path.pathBits.some((bit) => bit !== 0n && bit !== 1n)) return undefined;
-    const { lanes } = this.#kernels;
-    if (this.#currentMap !== map) this.wipe();
+    this.wipe();
+    new Uint32Array(this.#kernels.memory.buffer, this.#sourcesAt, sources.length).set(sources);
     this.#currentMap = map;
-    try {
-      const changed = this.#writeInputs(path);
-      this.#computeGlobals();
-      for (let level = 0; level < depth; level += lanes) {
-        const hasChangedLevel = changed.subarray(level, level + lanes).includes(1);
-        if (hasChangedLevel) this.#hashLevels(level, packs);
-      }
-      return this.#leadsToRoot(depth) ? this.#gather(sources) : undefined;
-    } catch (error) {
-      // Wipe the value table, because it may hold new inputs with stale hashes that the next call would reuse.
-      this.wipe();
-      throw error;
-    }
   }
 
-  /** Zeroes the intermediate values of the last path, but not the returned witness. */
-  wipe(): void {
-    if (this.#currentMap === undefined) return;
-    const { lanes, exports } = this.#kernels;
-    const end = this.#at(levelValue(Math.ceil(this.#currentMap.depth / lanes) * lanes, 0));
-    exports.words_clear(this.#packsAt, Math.ceil((end - this.#packsAt) / WORDS_BYTES));
-    this.#currentMap = undefined;
-  }
-
-  #at(value: number): number {
-    return this.#valuesAt + value * WORDS_BYTES;
+  #at(value: number, lane = 0): number {
+    return this.#valuesAt + lane * TABLE_BYTES + value * WORDS_BYTES;
   }
 
   #pack(index: number): number {
     return this.#packsAt + index * this.#kernels.packBytes;
   }
 
-  /** Writes the inputs to the value table. Returns one flag per level, set to 1 if that level's hash inputs changed. */
-  #writeInputs({ root, externalHash, leaf, siblings, pathBits, nodes }: MerklePathValues): Uint8Array {
-    const view = new DataView(this.#kernels.memory.buffer);
-    const changed = new Uint8Array(nodes.length);
+  /** Fills the value table of each lane for one of `paths`. */
+  #computeTables({ depth, packs }: WireMap, paths: readonly MerkleInputs[]): void {
+    for (const [lane, path] of paths.entries()) this.#writeInputs(lane, path, depth);
+    this.#computeGlobals();
+    for (let level = 0; level < depth; level++) {
+      const changed = paths.map(({ pathBits }, lane) => this.#orderChildren(lane, level, pathBits[level] === 1n));
+      if (changed.includes(true)) this.#hashLevel(level, packs);
+    }
+    this.#paths = paths;
+  }
+
+  #writeInputs(lane: number, { root, externalHash, leaf, siblings, pathBits }: MerkleInputs, depth: number): void {
+    invariant(siblings.length === depth && pathBits.length === depth, 'the path length must equal the circuit depth');
     const put = (value: number, element: bigint): void => {
       invariant(
         element >= 0n && element < R,
         'Merkle path elements must be canonical (non-negative and below the field modulus)',
       );
-      writeInteger(view, this.#at(value), element);
+      writeInteger(this.#view, this.#at(value, lane), element);
     };
     put(VALUES.one, 1n);
     put(VALUES.root, root);
     put(VALUES.externalHash, externalHash);
     put(VALUES.leaf, leaf);
-    nodes.forEach((node, level) => {
-      const sibling = siblings[level] as bigint;
-      const bit = pathBits[level] as bigint;
-      const left = bit === 0n ? node : sibling;
-      const right = bit === 0n ? sibling : node;
-      const has = (value: number, element: bigint): boolean =>
-        readInteger(view, this.#at(levelValue(level, value))) === element;
-      // Wiped memory holds zeros and no path node is zero, so every level counts as changed after a wipe.
-      if (!has(LEVEL_VALUES.left, left) || !has(LEVEL_VALUES.right, right)) changed[level] = 1;
-      put(levelValue(level, LEVEL_VALUES.sibling), sibling);
-      put(levelValue(level, LEVEL_VALUES.pathBit), bit);
-      put(levelValue(level, LEVEL_VALUES.node), node);
-      put(levelValue(level, LEVEL_VALUES.left), left);
-      put(levelValue(level, LEVEL_VALUES.right), right);
-    });
-    return changed;
+    for (let level = 0; level < depth; level++) {
+      put(levelValue(level, LEVEL_VALUES.sibling), siblings[level] as bigint);
+      // The other words of a bit are always zero.
+      this.#view.setUint8(this.#at(levelValue(level, LEVEL_VALUES.pathBit), lane), pathBits[level] === 1n ? 1 : 0);
+    }
   }
 
-  /** Computes the inverse of the leaf and the square of the external hash. */
+  /**
+   * Writes a level's node and its two hash inputs, and returns whether the inputs changed. Wiped memory holds zeros and
+   * no node is zero, so every level counts as changed after a wipe.
+   */
+  #orderChildren(lane: number, level: number, isRightChild: boolean): boolean {
+    const node = levelValue(level, LEVEL_VALUES.node);
+    const sibling = levelValue(level, LEVEL_VALUES.sibling);
+    this.#update(lane, node, level === 0 ? VALUES.leaf : levelValue(level - 1, LEVEL_VALUES.parent));
+    const hasNewLeft = this.#update(lane, levelValue(level, LEVEL_VALUES.left), isRightChild ? sibling : node);
+    const hasNewRight = this.#update(lane, levelValue(level, LEVEL_VALUES.right), isRightChild ? node : sibling);
+    return hasNewLeft || hasNewRight;
+  }
+
+  /** Copies the value `source` to the value `target`, and returns whether that changed it. */
+  #update(lane: number, target: number, source: number): boolean {
+    if (this.#areEqual(lane, target, source)) return false;
+    const to = this.#at(target, lane) >> 2;
+    const from = this.#at(source, lane) >> 2;
+    for (let i = 0; i < WORDS_U32; i++) this.#words[to + i] = this.#words[from + i] as number;
+    return true;
+  }
+
+  #areEqual(lane: number, a: number, b: number): boolean {
+    const first = this.#at(a, lane) >> 2;
+    const second = this.#at(b, lane) >> 2;
+    for (let i = 0; i < WORDS_U32; i++) if (this.#words[first + i] !== this.#words[second + i]) return false;
+    return true;
+  }
+
+  /** Computes the inverse of the leaf and the square of the external hash, in each lane. */
   #computeGlobals(): void {
     const { exports, element } = this.#kernels;
     const x = this.#pack(0);
     const z = this.#pack(1);
     const work = this.#pack(PACKS - 17);
-    exports.fr_read(x, this.#at(VALUES.leaf), 0, element('fr_plain'));
+    exports.fr_read(x, this.#at(VALUES.leaf), TABLE_BYTES, element('fr_plain'));
     exports.fr_inverse(z, x, work);
-    exports.fr_write(this.#at(VALUES.leafInverse), 0, z);
-    exports.fr_read(x, this.#at(VALUES.externalHash), 0, element('fr_plain'));
+    exports.fr_write(this.#at(VALUES.leafInverse), TABLE_BYTES, z);
+    exports.fr_read(x, this.#at(VALUES.externalHash), TABLE_BYTES, element('fr_plain'));
     exports.fr_sqr(z, x);
-    exports.fr_write(this.#at(VALUES.externalHashSquared), 0, z);
+    exports.fr_write(this.#at(VALUES.externalHashSquared), TABLE_BYTES, z);
   }
 
-  /**
-   * Hashes one tree level per SIMD lane, starting at `level`. Stores each hash in the value table, together with the
-   * intermediate values whose indices are in `packs`. Lanes beyond the tree depth hash zeros and are ignored.
-   */
-  #hashLevels(level: number, packs: Uint32Array): void {
+  /** Hashes a level in each lane. Stores the hash, and the intermediate values whose indices are in `packs`. */
+  #hashLevel(level: number, packs: Uint32Array): void {
     const { exports, element, packBytes } = this.#kernels;
     const left = this.#pack(0);
     const right = this.#pack(1);
@@ -209,38 +239,16 @@ export class MerkleWitnessGenerator {
     const trace = this.#pack(PACKS);
     const plain = element('fr_plain');
     const valueAt = (value: number): number => this.#at(levelValue(level, value));
-    exports.fr_read(left, valueAt(LEVEL_VALUES.left), LEVEL_BYTES, plain);
-    exports.fr_read(right, valueAt(LEVEL_VALUES.right), LEVEL_BYTES, plain);
+    exports.fr_read(left, valueAt(LEVEL_VALUES.left), TABLE_BYTES, plain);
+    exports.fr_read(right, valueAt(LEVEL_VALUES.right), TABLE_BYTES, plain);
     // Generated by `poseidonKernels` in kernels/poseidon-kernels.ts.
     exports.poseidon2_trace(hash, trace, left, right, RESERVED_BYTES, work);
-    exports.fr_write(valueAt(LEVEL_VALUES.parent), LEVEL_BYTES, hash);
+    exports.fr_write(valueAt(LEVEL_VALUES.parent), TABLE_BYTES, hash);
     const traceAt = valueAt(LEVEL_VALUES.trace);
-    for (const pack of packs) {
-      exports.fr_write(traceAt + pack * WORDS_BYTES, LEVEL_BYTES, trace + pack * packBytes);
+    for (let i = 0; i < packs.length; i++) {
+      const pack = packs[i] as number;
+      exports.fr_write(traceAt + pack * WORDS_BYTES, TABLE_BYTES, trace + pack * packBytes);
     }
-  }
-
-  #leadsToRoot(depth: number): boolean {
-    const words = new Uint32Array(this.#kernels.memory.buffer);
-    const areEqual = (a: number, b: number): boolean => {
-      const first = this.#at(a) / 4;
-      const second = this.#at(b) / 4;
-      for (let i = 0; i < WORDS_U32; i++) if (words[first + i] !== words[second + i]) return false;
-      return true;
-    };
-    for (let level = 0; level < depth; level++) {
-      const above = level + 1 < depth ? levelValue(level + 1, LEVEL_VALUES.node) : VALUES.root;
-      if (!areEqual(levelValue(level, LEVEL_VALUES.parent), above)) return false;
-    }
-    return areEqual(levelValue(0, LEVEL_VALUES.node), VALUES.leaf);
-  }
-
-  #gather(sources: Uint32Array): Witness {
-    const { memory, exports } = this.#kernels;
-    const wires = sources.length;
-    new Uint32Array(memory.buffer, this.#sourcesAt, wires).set(sources);
-    exports.words_gather(this.#witnessAt, this.#valuesAt, this.#sourcesAt, wires);
-    return { wires, values: new Uint8Array(memory.buffer, this.#witnessAt, wires * WORDS_BYTES) };
   }
 }
 
@@ -266,7 +274,7 @@ export async function matchesCalculator(
   });
 }
 
-function witnessOf(calculator: Pick<WitnessCalculator, 'run'>, path: MerklePathValues): Witness {
+function witnessOf(calculator: Pick<WitnessCalculator, 'run'>, path: MerkleInputs): Witness {
   try {
     return calculator.run({
       root: path.root.toString(),
@@ -283,19 +291,16 @@ function witnessOf(calculator: Pick<WitnessCalculator, 'run'>, path: MerklePathV
   }
 }
 
-function samplePath(depth: number, variant: number): MerklePathValues {
+function samplePath(depth: number, variant: number): MerkleInputs {
   const element = (name: string): bigint => BigInt(`0x${sha256Hex(`zkraft trial ${variant} ${name}`)}`) % R;
   const levels = Array.from({ length: depth }, (_, level) => level);
-  const inputs = {
-    root: 0n,
-    externalHash: element('externalHash'),
-    leaf: element('leaf'),
-    siblings: levels.map((level) => element(`sibling ${level}`)),
-    pathBits: levels.map((level) => BigInt((level + variant) % 2)),
-  };
-  const nodes = nodesOnPaths(poseidon2Reference, [inputs])[0] as bigint[];
-  const node = nodes.at(-1) as bigint;
-  const sibling = inputs.siblings.at(-1) as bigint;
-  const root = inputs.pathBits.at(-1) === 1n ? poseidon2Reference(sibling, node) : poseidon2Reference(node, sibling);
-  return { ...inputs, root, nodes };
+  const leaf = element('leaf');
+  const siblings = levels.map((level) => element(`sibling ${level}`));
+  const pathBits = levels.map((level) => BigInt((level + variant) % 2));
+  const root = siblings.reduce(
+    (node, sibling, level) =>
+      pathBits[level] === 1n ? poseidon2Reference(sibling, node) : poseidon2Reference(node, sibling),
+    leaf,
+  );
+  return { root, externalHash: element('externalHash'), leaf, siblings, pathBits };
 }

@@ -8,9 +8,9 @@ import {
   mapMerkleWires,
   matchesCalculator,
   merkleInput,
-  nodesOnPaths,
   readMerkleInputs,
 } from '../../../../src/prover/circuits/merkle/index.ts';
+import { createMerkleGenerator } from '../../../../src/prover/circuits/merkle/witness-generator.ts';
 import { encodeWireNames } from '../../../../src/prover/circuits/wire-names.ts';
 import { createKernelMemory } from '../../../../src/prover/kernels/index.ts';
 import { loadKernelModule } from '../../../../src/prover/node/index.ts';
@@ -81,6 +81,31 @@ describe('MerkleWitnessGenerator', () => {
     }
   });
 
+  it('each input of a list gets its own witness in any order, whatever is in the other lane', async () => {
+    const leaves = Array.from({ length: 8 }, (_, i) => BigInt(i) + 5n);
+    const inputOf = (leafIndex: number, of = leaves): CircuitInput => {
+      const path = new SmallMerkleTree(hash, of, 3).path(leafIndex);
+      return merkleInput({ leaf: of[leafIndex] as bigint, leafIndex, externalHash: BigInt(leafIndex), path });
+    };
+    const valid = [0, 1, 1, 6, 2, 7, 3].map((leafIndex) => inputOf(leafIndex)).concat(inputOf(3, leaves.with(0, 1n)));
+    const faults = [{ root: '1' }, { leaf: '0' }, { pathBits: ['2', '0', '0'] }, { siblings: [] }];
+    const inputs = [...valid, ...faults.flatMap((fault) => [valid[0] as CircuitInput, { ...inputOf(4), ...fault }])];
+    const expected = inputs.map((input) =>
+      valid.includes(input) ? Buffer.from(depth3.calculator.run(input).values) : undefined,
+    );
+    const generator = await createMerkleGenerator(await loadKernelModule('int2'));
+    const creators = generator.prepare('merkle-3', depth3.map, inputs);
+    const indices = [...inputs.keys()];
+    for (const order of [indices, indices.slice(1), indices.toReversed(), [0], [1]]) {
+      for (const i of order) {
+        const witness = creators[i]?.();
+        assert.deepEqual(witness && Buffer.from(witness.values), expected[i], `input ${i}`);
+        witness?.values.fill(0);
+      }
+      generator.wipe();
+    }
+  });
+
   it('MerkleWitnessGenerator returns undefined for paths that do not satisfy the circuit', () => {
     const path = pathOf(sample);
     for (const { generator } of generators) {
@@ -90,12 +115,10 @@ describe('MerkleWitnessGenerator', () => {
       assert.equal(generate({ leaf: path.leaf + 1n }), undefined);
       assert.equal(generate({ siblings: path.siblings.with(1, 5n) }), undefined);
       assert.equal(generate({ pathBits: path.pathBits.map((bit) => 1n - bit) }), undefined);
-      assert.equal(generate({ nodes: path.nodes.with(2, 5n) }), undefined);
       // The generator rejects a zero leaf even if the path is recomputed for that leaf. The generator also rejects a
       // non-binary path bit.
-      const zero = { ...path, leaf: 0n };
-      const nodes = nodesOnPaths(hash, [zero])[0] as bigint[];
-      assert.equal(generate({ ...zero, nodes, root: hash(nodes[2] as bigint, path.siblings[2] as bigint) }), undefined);
+      const root = path.siblings.reduce((node, sibling) => hash(node, sibling), 0n);
+      assert.equal(generate({ leaf: 0n, pathBits: [0n, 0n, 0n], root }), undefined);
       assert.equal(generate({ pathBits: path.pathBits.with(0, 2n) }), undefined);
     }
   });
@@ -127,9 +150,11 @@ describe('MerkleWitnessGenerator', () => {
     const changed = new Uint8Array(memory.buffer).filter((byte, at) => byte !== before[at] && byte !== 0);
     // The generator must erase everything that it wrote to memory except the wire map, which is not secret.
     assert.ok(changed.length <= 4 * depth3.map.sources.length);
-    for (const value of [path.leaf, ...path.siblings, ...path.nodes.slice(1)]) assert.ok(!holds(value));
+    for (const value of [path.leaf, ...path.siblings, ...sample.tree.nodes(sample.leafIndex).slice(1)])
+      assert.ok(!holds(value));
     assert.equal(generator.generate(depth3.map, { ...path, root: 1n }), undefined);
-    for (const value of [path.leaf, ...path.siblings, ...path.nodes.slice(1)]) assert.ok(!holds(value));
+    for (const value of [path.leaf, ...path.siblings, ...sample.tree.nodes(sample.leafIndex).slice(1)])
+      assert.ok(!holds(value));
   });
 });
 
@@ -194,12 +219,10 @@ describe('readMerkleInputs', () => {
   it('readMerkleInputs accepts only the five Merkle signals with valid values and the expected lengths', () => {
     const path = pathOf(sample);
     const input = merkleInput({ ...path, leafIndex: sample.leafIndex, path });
-    const { nodes, ...inputs } = path;
-    assert.deepEqual(readMerkleInputs(input, 3), inputs);
-    assert.deepEqual(nodesOnPaths(hash, [inputs])[0] as bigint[], nodes);
+    assert.deepEqual(readMerkleInputs(input, 3), path);
     const hex = { ...input, leaf: `0x${path.leaf.toString(16)}` };
-    assert.deepEqual(readMerkleInputs(hex, 3), inputs);
-    assert.deepEqual(readMerkleInputs({ ...input, leaf: [path.leaf - R] }, 3), inputs);
+    assert.deepEqual(readMerkleInputs(hex, 3), path);
+    assert.deepEqual(readMerkleInputs({ ...input, leaf: [path.leaf - R] }, 3), path);
     const { leaf: _, ...missing } = input;
     const others: unknown[] = [
       missing,

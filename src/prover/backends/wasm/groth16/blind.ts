@@ -1,13 +1,12 @@
 /** Turns the MSM results of witnesses into zero-knowledge proofs. docs/design/kernels.md has the security argument. */
-import { invariant, readInteger, viewOf } from '../../../../common/core/index.ts';
+import { invariant } from '../../../../common/core/index.ts';
 import { type Affine, batchInverse, type Curve, Fq2, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
 import type { Groth16Proof } from '../../../formats/index.ts';
-import { WORDS_BYTES } from '../../../kernels/core.ts';
 import { g1Of, g2Of, type PlainPoint } from '../../../msm/index.ts';
 import { multiplyPointBytes, PointMultiplier } from '../../../pairing/multiply-point.ts';
 import { keepingComponents, splitForG2 } from '../../../pairing/split-scalars.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
-import { type RandomSource, sampleScalar } from '../scalars.ts';
+import { type RandomSource, sampleScalars } from '../scalars.ts';
 import type { KeyPlan } from './circuit.ts';
 
 /**
@@ -49,7 +48,12 @@ export function blindAll(
 ): Groth16Proof[] {
   if (msms.length === 0) return [];
   const { alpha1, beta2, delta2 } = key.header;
-  const factors = msms.map(() => sampleFactors(random));
+  const scalars = sampleScalars(2 * msms.length, random);
+  const factors = msms.map((_, i) => ({ r: scalars[2 * i] as bigint, s: scalars[2 * i + 1] as bigint }));
+  invariant(
+    factors.every(({ r }) => r !== 0n),
+    'a working random source does not produce the blinding factor 0',
+  );
   const inverses = batchInverse(
     Fr,
     factors.map(({ r }) => r),
@@ -93,19 +97,6 @@ export function blindAll(
 /** Builds one proof as `blindAll` does. */
 export const blindMsms = (circuit: KeyPlan, msms: WitnessMsms, context: BlindingContext): Groth16Proof =>
   blindAll(circuit, [msms], context)[0] as Groth16Proof;
-
-function sampleFactors(random: RandomSource | undefined): { readonly r: bigint; readonly s: bigint } {
-  const scalar = new Uint8Array(WORDS_BYTES);
-  const sample = (): bigint => {
-    sampleScalar(scalar, random);
-    return readInteger(viewOf(scalar), 0);
-  };
-  const r = sample();
-  const s = sample();
-  scalar.fill(0);
-  invariant(r !== 0n, 'a working random source does not produce the blinding factor 0');
-  return { r, s };
-}
 
 /** Returns the sum of each pair of points. The pairs with distinct x coordinates share one inversion. */
 function addPairs<T>(curve: Curve<T>, pairs: readonly (readonly [Affine<T>, Affine<T>])[]): Affine<T>[] {
