@@ -352,13 +352,16 @@ describe('batch isolation', () => {
     const independent = await createProver({ threads: 0 });
     t.mock.method(crypto, 'getRandomValues', (bytes: Uint8Array) => {
       getRandomValues(bytes);
-      if (bytes.length === 32) drawn.add(Buffer.from(bytes).toString('hex'));
+      for (let end = 32; end <= bytes.length; end += 32) drawn.add(bytes.subarray(end - 32, end).join());
       return bytes;
     });
     try {
       const items = await all(independent.proveMerkleBatch(circuit, batchOf([2, 2, 2, 2, 2, 2])));
       await assertProved(items, 6);
       assert.ok(drawn.size >= 12, `${drawn.size} draws for six proofs`);
+      // For one witness, A depends only on r, and C only on s.
+      for (const point of ['pi_a', 'pi_c'] as const)
+        assert.equal(new Set(items.map((item) => 'result' in item && item.result?.proof[point].join())).size, 6);
     } finally {
       await independent.close();
     }

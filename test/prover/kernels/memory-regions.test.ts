@@ -1,11 +1,25 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
-import { MemoryRegions, type Region } from '../../../src/prover/kernels/memory-regions.ts';
+import { MemoryRegions, type Region, wipeBytes } from '../../../src/prover/kernels/memory-regions.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 const MIB = 1024 * 1024;
+
+it('wipeBytes zeroes exactly its range, at any alignment', () => {
+  for (const [from, to] of [
+    [0, 0],
+    [8, 24],
+    [8, 29],
+    [3, 29],
+    [5, 7],
+  ] as const) {
+    const bytes = new Uint8Array(new SharedArrayBuffer(32)).fill(7);
+    wipeBytes(bytes.subarray(from, to));
+    assert.deepEqual([...bytes], new Array(32).fill(7).fill(0, from, to));
+  }
+});
 
 describe('MemoryRegions', () => {
   it('memory regions of random sizes do not overlap, and adjacent freed regions are merged', () => {

@@ -88,7 +88,7 @@ describe('MerkleWitnessGenerator', () => {
       return merkleInput({ leaf: of[leafIndex] as bigint, leafIndex, externalHash: BigInt(leafIndex), path });
     };
     const valid = [0, 1, 1, 6, 2, 7, 3].map((leafIndex) => inputOf(leafIndex)).concat(inputOf(3, leaves.with(0, 1n)));
-    const faults = [{ root: '1' }, { leaf: '0' }, { pathBits: ['2', '0', '0'] }, { siblings: [] }];
+    const faults: CircuitInput[] = [{ root: '1' }, { leaf: '0' }, { pathBits: ['2', '0', '0'] }, { siblings: [] }];
     const inputs = [...valid, ...faults.flatMap((fault) => [valid[0] as CircuitInput, { ...inputOf(4), ...fault }])];
     const expected = inputs.map((input) =>
       valid.includes(input) ? Buffer.from(depth3.calculator.run(input).values) : undefined,
