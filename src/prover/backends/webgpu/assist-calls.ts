@@ -76,7 +76,7 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
     wipe(slice.witnesses);
     const results = readMsmResults(slice.msms);
     const msms = results.filter((result) => result !== undefined);
-    const proofs = msms.map((each) => thread.blind(prepared, each));
+    const proofs = thread.blindAll(prepared, msms);
     const blinded = items.map((item, i) => results[i] && { proof: proofs.shift() as TimedProof['proof'], ...item });
     const blindedAtMs = performance.now();
     const claims = blinded.filter((claim) => claim !== undefined);
