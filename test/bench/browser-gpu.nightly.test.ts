@@ -120,10 +120,10 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
     it(`the report names the shader of a compilation that ${kind} for ever`, async (t) => {
       const fault = `GPUDevice.prototype.createComputePipelineAsync = () => { ${body} };`;
       const page = await start(t, { fault, hasFakeClock: true });
-      await page.getByText('compiling the shader products-13').waitFor();
+      await page.getByText('compiling the shader test-fr').waitFor();
       await page.clock.fastForward(300_000);
       const { report, errors } = await finish(page);
-      assert.match(report, new RegExp(`${ROW}failed .* did not compile the shader products-13 within 300 s$`, 'm'));
+      assert.match(report, new RegExp(`${ROW}failed .* did not compile the shader test-fr within 300 s$`, 'm'));
       assert.match(errors, /the GPU \(google swiftshader.*run without WebGPU/);
       assert.match(report, OTHER_ROWS);
     });

@@ -83,11 +83,12 @@ describe('zkraft bench worker', () => {
   for (const [what, fault, expected] of [
     [
       'a wrong known answer',
-      `result.failures?.push('2 * 2 returned 5'); console.error('cannot read ${directory}/cache');`,
+      `if (typeof result === 'number') message = { ...message, type: 'failed', error: { code: 'self_check_failed', message: '2 * 2 returned 5' } };
+      console.error('cannot read ${directory}/cache');`,
       /test of the GPU failed: .*returned 5/,
     ],
-    ['an invalid proof', 'result.a?.set(result.c);', /GPU alone.*incorrect result/],
-    ['a crash', "if (result.a) process.kill(process.pid, 'SIGKILL');", /GPU alone.*GPU process died/],
+    ['an invalid proof', 'result.msms?.copyWithin(0, 384, 512);', /GPU alone.*incorrect result/],
+    ['a crash', "if (result.msms) process.kill(process.pid, 'SIGKILL');", /GPU alone.*GPU process died/],
   ] as const) {
     onEachGpuAdapter(
       `bench worker reports ${what} of the GPU, recommends the CPU and exits with 1`,

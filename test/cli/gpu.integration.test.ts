@@ -21,7 +21,7 @@ describe('zkraft info', () => {
     it(`zkraft info --gpu-test names the adapter, the shader and a remedy once if the compiler ${compiler}`, async () => {
       const { code, stderr } = await zkraft(['info', '--gpu-test'], withDriverFault({ pretend: 'hardware', compiler }));
       assert.notEqual(code, 0);
-      assert.equal(stderr.match(/stand-in.* the shader products-13.*update .* driver/g)?.length, 1, stderr);
+      assert.equal(stderr.match(/stand-in.* the shader msm-accumulate-g1.*update .* driver/g)?.length, 1, stderr);
     });
   }
 

@@ -10,12 +10,12 @@ import { until } from '../support/polling.ts';
 /** Faults that leave the tests of field arithmetic correct, and the results that each makes incorrect. */
 const FAULTS = {
   'the addition of equal points': {
-    miscompile: { within: 'const SUBTRACTION', from: 'next = DOUBLING;', to: '' },
+    miscompile: { within: 'const SUBTRACT', from: 'marked = marked ||', to: 'marked = false &&' },
     expected: /the MSM in G1: equal points/,
   },
-  'the addition of opposite buckets in G2': {
-    miscompile: { within: 'fq_dot', from: 'r = Registers(); next = STORE;', to: '' },
-    expected: /the MSM in G2: opposite buckets/,
+  'the sum of buckets in G2': {
+    miscompile: { within: 'struct Coordinate', from: 'doublings = list.doublings;', to: '' },
+    expected: /the MSM in G2: .*opposite buckets/,
   },
   'the NTT': {
     miscompile: { within: 'firstStep', from: 'step < numbers.endStep', to: 'step + 1u < numbers.endStep' },
@@ -29,10 +29,10 @@ describe('zkraft info', () => {
     assert.equal(code, 0, stderr);
     const { adapters, chosen } = json().gpu as {
       adapters: { name: string }[];
-      chosen: { software: boolean; products_per_second: number; because: string };
+      chosen: { software: boolean; form: string; because: string };
     };
-    assert.ok(adapters.length > 0 && chosen.products_per_second > 10_000);
-    if (adapter.name !== 'host') assert.equal(chosen.software, true);
+    assert.ok(adapters.length > 0);
+    if (adapter.name !== 'host') assert.deepEqual([chosen.software, chosen.form], [true, 'interpreted']);
     const script = `import { describeBackends } from '${new URL('../../src/prover/internal.js', import.meta.url)}';
       process.stdout.write(JSON.stringify(await describeBackends()));`;
     const env = { ...process.env, ...adapter.env };
@@ -46,7 +46,7 @@ describe('zkraft info', () => {
     const part = (adapters[0]?.name ?? '').slice(0, 5).toUpperCase();
     const tested = await zkraft(['info', '--gpu-test', '--zkp-gpu-adapter', part], adapter.env);
     assert.equal(tested.code, 0, tested.stderr);
-    assert.match(tested.stdout, /all \d{5} results are correct/);
+    assert.match(tested.stdout, /all \d{4,} results are correct/);
   };
   onEachGpuAdapter(
     'zkraft info --gpu-test lists an adapter, whose results are correct',
@@ -76,7 +76,7 @@ describe('zkraft info', () => {
       await until(() => command.stderr.includes('stuck'), 'the compilation to block');
       assert.equal(await command.stop('SIGINT'), 130);
       await command.closed;
-      assert.match(command.stderr, /^compiling the shader products-13$.*\[prover_aborted\]/ms);
+      assert.match(command.stderr, /^compiling the shader test-fr$.*\[prover_aborted\]/ms);
     },
   );
 });

@@ -1146,6 +1146,29 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/prover/backends/wasm/host.ts', find: 'key.refusal ? reject', replace: 'false ? reject' }],
   },
   {
+    id: 'gpu-column-unbounded',
+    description:
+      'A column of wide limbs is never carried early, so the error of its floating-point sum passes the bound.',
+    edits: [
+      {
+        file: 'src/prover/backends/webgpu/wgsl/wide-limbs.ts',
+        find: '!at(k).hasRoom([x.max * y.max], reserve)',
+        replace: 'reserve < 0',
+      },
+    ],
+  },
+  {
+    id: 'gpu-formula-unbounded',
+    description: 'A formula has a sum of five elements, whose limbs are too large for a column.',
+    edits: [
+      {
+        file: 'src/prover/backends/webgpu/wgsl/curve.ts',
+        find: "'by = by + t', ",
+        replace: "'by = by + t', 'by = by + t', 'by = by - t', ",
+      },
+    ],
+  },
+  {
     id: 'key-blames-gpu',
     description: 'A GPU is marked as failed because of an invalid key.',
     edits: [

@@ -4,6 +4,7 @@
  */
 import { ZkraftError } from '../../../common/core/index.ts';
 import type { Witness } from '../../formats/index.ts';
+import { wipeBytes } from '../../kernels/memory-regions.ts';
 import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
@@ -32,11 +33,6 @@ type BlindSlice = Pick<SharedCircuit, 'verificationKey'> & {
   readonly gpuMs: number;
 };
 
-/** Zeroes shared memory. `Uint8Array.fill` would do so one byte at a time. */
-export function wipe({ buffer, byteOffset, length }: Uint8Array): void {
-  Buffer.from(buffer, byteOffset, length).fill(0);
-}
-
 export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider) => ({
   /** Generates and concatenates witnesses. An input that fails gets an error entry and adds no witness bytes. */
   async 'witness-slice'({ circuit, inputs, target }: WitnessSlice) {
@@ -57,7 +53,7 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
           if (ZkraftError.from(error).code === 'witness_timeout') throw error;
           generated.push({ error: packError(error) });
         } finally {
-          witness?.values.fill(0);
+          if (witness) wipeBytes(witness.values);
         }
       }
     } finally {
@@ -73,7 +69,7 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
   async 'blind-slice'(slice: BlindSlice): Promise<(TimedProof | undefined)[]> {
     const { prepared, verificationKey, items, gpuMs } = slice;
     const startedAtMs = performance.now();
-    wipe(slice.witnesses);
+    wipeBytes(slice.witnesses);
     const results = readMsmResults(slice.msms);
     const msms = results.filter((result) => result !== undefined);
     const proofs = thread.blindAll(prepared, msms);

@@ -5,6 +5,7 @@
  */
 import type { ZkraftError } from '../../../common/core/index.ts';
 import { isOnDisk } from '../../formats/index.ts';
+import { wipeBytes } from '../../kernels/memory-regions.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
 import { type PackedError, unpackError } from '../../threads/stacks.ts';
 import type { ProveResult } from '../../types.ts';
@@ -13,7 +14,7 @@ import type { ProofInput } from '../proof-steps.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import type { PreparedCircuit } from '../wasm/index.ts';
-import { type AssistedCalls, type WitnessItem, wipe } from './assist-calls.ts';
+import type { AssistedCalls, WitnessItem } from './assist-calls.ts';
 import { MSM_RESULT_BYTES } from './groth16/msm-result.ts';
 import type { GpuHost } from './host/index.ts';
 
@@ -126,7 +127,7 @@ export async function proveWithGpu<Item extends { readonly input: ProofInput; re
       if (to < from)
         witnesses.copyWithin(to * witnessBytes, from * witnessBytes, (from + valid.length - to) * witnessBytes);
     }
-    wipe(witnesses.subarray(valid.length * witnessBytes));
+    wipeBytes(witnesses.subarray(valid.length * witnessBytes));
     if (valid.length > 0) {
       const { msms, ms } = await computeMsms(part(0, valid.length), chainsOf(valid));
       const blindItems = Math.min(SLICE_ITEMS.blind, evenItems);
@@ -150,7 +151,7 @@ export async function proveWithGpu<Item extends { readonly input: ProofInput; re
     // Other threads can still write witnesses until their calls are released. A cancelled thread may wipe its part even
     // later, so the buffer is not reused.
     await Promise.allSettled([...generating, ...blinding]);
-    wipe(witnesses);
+    wipeBytes(witnesses);
     throw error;
   }
 }

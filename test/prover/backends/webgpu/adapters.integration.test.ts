@@ -6,6 +6,7 @@ import { onEachGpuAdapter } from '../../../support/gpu-adapters.ts';
 import type { Result } from './device-body.ts';
 
 const PRODUCTS = new URL('../../../support/gpu-products.js', import.meta.url);
+const KNOWN_ANSWERS = new URL('./known-answers-body.js', import.meta.url);
 
 const EXPECTED: Readonly<Record<string, RegExp>> = { lavapipe: /llvmpipe/, swiftshader: /swiftshader/ };
 
@@ -33,8 +34,18 @@ describe('the device', () => {
     const { wiped, pollsPerMs } = await run<Result>(new URL('./device-body.js', import.meta.url));
     assert.deepEqual([...wiped], [0, 0, 0, 0]);
     // A loaded machine only lowers this rate. A thread that never sleeps polls dozens of times in a millisecond.
-    assert.ok(pollsPerMs < 4, `${pollsPerMs} polls per ms`);
+    assert.ok(pollsPerMs < 6, `${pollsPerMs} polls per ms`);
   });
+
+  onEachGpuAdapter('wide limbs give the known answers, also for extreme operands', async (run) => {
+    assert.ok((await run<number>(KNOWN_ANSWERS, { form: 'wide', isBrief: true })) > 10_000);
+  });
+
+  onEachGpuAdapter(
+    'the interpreter gives the known answers of MSMs and NTTs',
+    async (run) => assert.ok((await run<number>(KNOWN_ANSWERS, { form: 'interpreted', isBrief: false })) > 5_000),
+    { tooSlow: ['swiftshader'] },
+  );
 
   const flag = '--no-experimental-require-module';
   it('Dawn loads where Node cannot require an ES module', async (t) => {

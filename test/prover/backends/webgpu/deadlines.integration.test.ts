@@ -9,7 +9,8 @@ import { isCodedError } from '../../../support/coded-errors.ts';
 import type { DriverFault } from '../../../support/faulty-driver.ts';
 import { withDriverFault } from '../../../support/gpu-adapters.ts';
 
-const NOT_COMPILED = /the GPU \(stand-in\) did not compile the shader products-13 within 300 s; .*--backend wasm$/;
+const NOT_COMPILED =
+  /the GPU \(stand-in\) did not compile the shader msm-accumulate-g1 within 300 s; .*--backend wasm$/;
 const realSetTimeout = setTimeout;
 /** Waits for longer than the interval of the GPU process's heartbeats. */
 const letHeartbeatArrive = () => new Promise((resolve) => realSetTimeout(resolve, 700));
@@ -69,8 +70,9 @@ describe('deadlines of the GPU process', () => {
       pass(299);
     };
     await using host = new GpuHost({ onStep });
-    await host.run('check-msm', { group: 'g2', limbBits: 32, productsPerSecond: 1e9 });
-    assert.ok(steps.length > 2 && steps.includes('compiling the shader msm-accumulate-g2'), steps.join());
+    // The stand-in computes nothing, so every form fails its test.
+    await assert.rejects(host.run('tune', null), { code: 'self_check_failed' });
+    assert.ok(steps.length > 2 && steps.includes('compiling the shader test-g2'), steps.join());
   });
 
   for (const [pretend, seconds] of [

@@ -1,6 +1,6 @@
 /** Runs in the child process of an `onEachGpuAdapter` test. Wipes a buffer beside an invalid one, and counts Dawn's polls. */
 import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
-import { productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { forEachThread, shader } from '../../../../src/prover/backends/webgpu/wgsl/shader.ts';
 
 export interface Result {
   readonly wiped: Uint8Array;
@@ -14,7 +14,10 @@ export default async (): Promise<Result> => {
   await gpu.run([]).catch(() => undefined);
   const wiped = await gpu.read(secret);
 
-  const kernel = await gpu.kernel(productsShader(32));
+  const body = forEachThread('for (var n = 0u; n < 20000u; n++) { words[i] = words[i] * words[i] + n; }');
+  const kernel = await gpu.kernel(
+    shader({ name: 'slow', buffers: [{ name: 'words', type: 'array<u32>', writable: true }], body }),
+  );
   const schedule = setImmediate;
   let polls = 0;
   const counting = (poll: () => void): unknown => {
@@ -23,6 +26,6 @@ export default async (): Promise<Result> => {
   };
   Object.assign(globalThis, { setImmediate: counting });
   const startMs = performance.now();
-  await gpu.run([{ kernel, buffers: [gpu.buffer(32 * 4_096)], threads: 4_096, numbers: [4_096, 200] }]);
+  await gpu.run([{ kernel, buffers: [gpu.buffer(4 * 16_384)], numbers: [0, 16_384] }]);
   return { wiped, pollsPerMs: polls / (performance.now() - startMs) };
 };

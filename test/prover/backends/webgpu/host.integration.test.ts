@@ -213,7 +213,7 @@ describe('GpuHost payloads and overlapping calls', { timeout: 120_000 }, () => {
 
   it('the GPU process receives its settings and sends profiles', async () => {
     const profiles: unknown[] = [];
-    const settings = { memoryBytesMax: 5, form: 'wide', cacheDir: '/cache' };
+    const settings = { memoryBytesMax: 5, form: 'wide', cacheDir: '/cache' } as const;
     await using host = fakeHost({ ...settings, onProfile: (shaderMs) => profiles.push(shaderMs) });
     assert.deepEqual(await host.run('options', null), { ...settings, isProfiled: true });
     assert.deepEqual(profiles, [{ ntt: 1.5 }]);

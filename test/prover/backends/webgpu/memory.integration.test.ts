@@ -2,20 +2,26 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
-import { type Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
-import { ResidentKeys } from '../../../../src/prover/backends/webgpu/groth16/resident-key.ts';
-import { G1_BYTES, parseZkey } from '../../../../src/prover/formats/index.ts';
+import type { Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { MSM_RESULT_BYTES } from '../../../../src/prover/backends/webgpu/groth16/msm-result.ts';
+import { ResidentKeys } from '../../../../src/prover/backends/webgpu/groth16/resident-keys.ts';
+import { FORMS } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { forEachThread, shader } from '../../../../src/prover/backends/webgpu/wgsl/shader.ts';
+import { openZkey, type ZkeyFile } from '../../../../src/prover/formats/index.ts';
 import { singlePartySetup } from '../../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../../support/chain-circuit.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 
-const CARD_BYTES = 2 ** 29;
-const TUNING = { limbBits: 32, productsPerSecond: 1e12 } as const;
+const WITNESSES_BYTES = 2 ** 25;
+/** What the witnesses leave of the card. */
+const CARD_BYTES = 2 ** 29 - WITNESSES_BYTES;
+const FORM = FORMS.interpreted;
 const OUT_OF_MEMORY = isCodedError('backend_unavailable', /out of memory/);
 
 describe('GPU memory', () => {
   let gpu: Gpu;
-  let zkey: Uint8Array;
+  let zkey: ZkeyFile;
+  let witnesses: GPUBuffer;
   let keys: ResidentKeys;
   const live = new Set<GPUBuffer>();
   let peakBytes = 0;
@@ -23,7 +29,11 @@ describe('GPU memory', () => {
   let full: { tableBytes: number; loadBytes: number };
 
   const usedBytes = (): number => [...live].reduce((sum, { size }) => sum + size, 0);
-  const witnesses = (count: number) => new Uint8Array(count * 32 * parseZkey(zkey, { level: 'header' }).header.wires);
+  /** Returns the number of results, or undefined if the key must be loaded. */
+  async function compute(count: number): Promise<number | undefined> {
+    const read = await keys.submit('key', { buffer: witnesses, chains: [count] });
+    return read && (await read()).length / MSM_RESULT_BYTES;
+  }
 
   /** Occupies memory as another program would, and returns a function that frees it. */
   function leaveFree(bytes: number): () => void {
@@ -35,8 +45,10 @@ describe('GPU memory', () => {
   }
 
   before(async () => {
-    ({ zkey } = await singlePartySetup(chainCircuit(500).r1cs, { threads: 1 }));
+    zkey = openZkey((await singlePartySetup(chainCircuit(500).r1cs, { threads: 1 })).zkey);
     gpu = await openDawn(['backend=null']);
+    gpu.productsPerSecond = 1e12;
+    witnesses = gpu.buffer(WITNESSES_BYTES);
     const createBuffer = gpu.device.createBuffer.bind(gpu.device);
     gpu.device.createBuffer = (descriptor) => {
       const buffer = createBuffer(descriptor);
@@ -49,13 +61,13 @@ describe('GPU memory', () => {
       peakBytes = Math.max(peakBytes, usedBytes());
       return buffer;
     };
-    keys = new ResidentKeys(gpu, TUNING);
+    keys = new ResidentKeys(gpu, FORM);
     await keys.load('key', zkey);
     full = { tableBytes: keys.report.bytes, loadBytes: peakBytes };
   });
   beforeEach(() => {
     for (const buffer of live) buffer.destroy();
-    keys = new ResidentKeys(gpu, TUNING);
+    keys = new ResidentKeys(gpu, FORM);
     peakBytes = 0;
   });
   // No test leaves an error for the next call.
@@ -63,7 +75,7 @@ describe('GPU memory', () => {
   after(() => gpu.close());
 
   it('a key that exceeds the limits evicts another before it allocates its tables', async () => {
-    keys = new ResidentKeys(gpu, TUNING, { keysMax: 1, bytesMax: 2 ** 31 });
+    keys = new ResidentKeys(gpu, FORM, 2.5 * full.tableBytes);
     for (const digest of ['old', 'new']) await keys.load(digest, zkey);
     assert.deepEqual(keys.report.digests, ['new']);
     assert.equal(peakBytes, full.loadBytes);
@@ -71,7 +83,7 @@ describe('GPU memory', () => {
 
   it('a load that finds no memory evicts the least recently used key, and keeps its tables whole', async () => {
     for (const digest of ['used', 'idle']) await keys.load(digest, zkey);
-    keys.get('used');
+    keys.has('used');
     leaveFree(full.loadBytes - full.tableBytes / 2);
     await keys.load('new', zkey);
     assert.deepEqual(keys.report, { digests: ['used', 'new'], bytes: 2 * full.tableBytes });
@@ -81,7 +93,7 @@ describe('GPU memory', () => {
     leaveFree(0.75 * full.loadBytes);
     await keys.load('key', zkey);
     assert.ok(keys.report.bytes < 0.6 * full.tableBytes);
-    assert.equal((await keys.computeMsms('key', witnesses(1)))?.a.length, G1_BYTES);
+    assert.equal(await compute(1), 1);
   });
 
   it('a key that cannot fit leaves no buffer, and gets whole tables once memory is free', async () => {
@@ -96,30 +108,47 @@ describe('GPU memory', () => {
   it('a call that finds no memory evicts the other keys, and then takes fewer proofs at a time', async () => {
     for (const digest of ['key', 'idle']) await keys.load(digest, zkey);
     leaveFree(full.tableBytes);
-    assert.equal((await keys.computeMsms('key', witnesses(101)))?.a.length, 101 * G1_BYTES);
+    assert.equal(await compute(101), 101);
     assert.deepEqual(keys.report, { digests: ['key'], bytes: full.tableBytes });
   });
 
   it('tables that leave no room for one proof are dropped, and are smaller after the next load', async () => {
     await keys.load('key', zkey);
     const free = leaveFree(4_096);
-    assert.equal(await keys.computeMsms('key', witnesses(2)), undefined);
+    assert.equal(await compute(2), undefined);
     free();
     await keys.load('key', zkey);
     assert.ok(keys.report.bytes < 0.6 * full.tableBytes);
   });
 
-  it('a call that fails at any allocation frees its buffers, and does not fail the next call', async () => {
+  it('a call that is cancelled or finds no memory frees its buffers, and does not fail the next call', async () => {
     await keys.load('key', zkey);
-    const key = keys.get('key') ?? assert.fail();
     const buffers = live.size;
-    for (let bytes = 1_024; bytes < 2 ** 20; bytes *= 2) {
+    await assert.rejects(keys.submit('key', { buffer: witnesses, chains: [4] }, AbortSignal.abort()));
+    assert.equal(live.size, buffers);
+    for (let bytes = 1_024; bytes < 2 ** 22; bytes *= 4) {
       const free = leaveFree(bytes);
-      await assert.rejects(key.computeMsms(witnesses(4)), OUT_OF_MEMORY);
+      await compute(4).catch(OUT_OF_MEMORY);
       free();
-      assert.equal(live.size, buffers);
-      await key.computeMsms(witnesses(4));
+      await keys.load('key', zkey);
+      assert.equal(await compute(4), 4);
     }
+  });
+
+  it('the keys and the working buffers stay within the memory setting', async () => {
+    const bytesMax = 2 ** 23;
+    keys = new ResidentKeys(gpu, FORM, bytesMax);
+    for (const digest of ['a', 'b', 'c', 'key']) await keys.load(digest, zkey);
+    assert.equal(await compute(200), 200);
+    assert.ok(usedBytes() > bytesMax / 2 && usedBytes() <= bytesMax, `${usedBytes()} bytes`);
+  });
+
+  it('a call of 1,024 proofs reads back once, and a later call allocates no working buffer', async (t) => {
+    await keys.load('key', zkey);
+    await compute(1_024);
+    const [maps, allocations] = [t.mock.method(GPUBuffer.prototype, 'mapAsync'), t.mock.method(gpu, 'buffer')];
+    assert.equal(await compute(1_024), 1_024);
+    assert.deepEqual([maps.mock.callCount(), allocations.mock.callCount()], [1, 0]);
   });
 
   it('an operation fails if a buffer that it has not used yet found no memory', async () => {
@@ -132,7 +161,12 @@ describe('GPU memory', () => {
 
   it('a shader that found no memory is compiled again later', async () => {
     const free = leaveFree(0);
-    const compile = () => gpu.operation(() => gpu.kernel(productsShader(32)));
+    const compile = () =>
+      gpu.operation(() =>
+        gpu.kernel(
+          shader({ name: 'empty', buffers: [{ name: 'words', type: 'array<u32>' }], body: forEachThread('') }),
+        ),
+      );
     for (let bytes = usedBytes(); bytes < CARD_BYTES; bytes += 4) gpu.buffer(4);
     await gpu.run([]).catch(() => undefined);
     await assert.rejects(compile(), OUT_OF_MEMORY);

@@ -1,14 +1,14 @@
 /**
- * Runs in the child process of an `onEachGpuAdapter` test. Computes NTTs and quotient scalars on the GPU with 13-bit
- * and 32-bit limbs.
+ * Runs in the child process of an `onEachGpuAdapter` test. Computes NTTs and quotient scalars on the GPU with narrow
+ * and wide limbs.
  */
 
 import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
-import { type Gpu, runBounded } from '../../../../src/prover/backends/webgpu/device/index.ts';
-import { GpuQuotient, type GpuQuotientOptions } from '../../../../src/prover/backends/webgpu/quotient/gpu-quotient.ts';
+import { type Gpu, Scratch, submitBounded } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { GpuQuotient } from '../../../../src/prover/backends/webgpu/quotient/gpu-quotient.ts';
 import { Transforms } from '../../../../src/prover/backends/webgpu/quotient/transforms.ts';
-import { LIMB_FORMS, type LimbBits } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
-import { parseZkey } from '../../../../src/prover/formats/index.ts';
+import { FORMS, type Limbs } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { openZkey } from '../../../../src/prover/formats/index.ts';
 
 /**
  * Concatenated vectors, each holding the values of a polynomial on a domain of `size` points. The GPU evaluates each
@@ -24,7 +24,6 @@ export interface ScalarsRequest {
   /** Concatenated witnesses. A batch of n proofs uses the first n witnesses. */
   readonly witnesses: Uint8Array;
   readonly batches: readonly number[];
-  readonly options?: GpuQuotientOptions;
 }
 
 export interface Request {
@@ -33,7 +32,7 @@ export interface Request {
 }
 
 export interface Result {
-  readonly limbBits: LimbBits;
+  readonly limbBits: number;
   readonly vectors: readonly Uint8Array[];
   /** Quotient scalars, indexed by proving key and then by batch. */
   readonly scalars: readonly (readonly Uint8Array[])[];
@@ -41,43 +40,34 @@ export interface Result {
 
 export default async (request: Request): Promise<Result[]> => {
   const gpu = await openDawn();
+  // A low speed splits the larger dispatches across submissions.
+  gpu.productsPerSecond = 400_000;
   const results: Result[] = [];
-  for (const { bits: limbBits } of Object.values(LIMB_FORMS)) {
+  for (const { limbs } of [FORMS.narrow, FORMS.wide]) {
     const vectors: Uint8Array[] = [];
-    for (const item of request.vectors) vectors.push(await transformed(gpu, limbBits, item));
+    for (const item of request.vectors) vectors.push(await transformed(gpu, limbs, item));
     const scalars: Uint8Array[][] = [];
-    for (const item of request.scalars) scalars.push(await scalarsOf(gpu, limbBits, item));
-    results.push({ limbBits, vectors, scalars });
+    for (const item of request.scalars) scalars.push(await scalarsOf(gpu, limbs, item));
+    results.push({ limbBits: limbs.bits, vectors, scalars });
   }
   return results;
 };
 
-async function transformed(gpu: Gpu, limbBits: LimbBits, { size, vectors }: VectorsRequest): Promise<Uint8Array> {
-  // A low limit on multiplications per GPU submission splits the NTT passes of the largest vectors across submissions.
-  const productsMax = 20_000;
-  const transforms = await Transforms.create(gpu, limbBits, size, 'odd', productsMax);
+async function transformed(gpu: Gpu, limbs: Limbs, { size, vectors }: VectorsRequest): Promise<Uint8Array> {
+  const transforms = await Transforms.create(gpu, limbs, size, 'odd');
   const buffer = gpu.buffer(vectors);
-  await runBounded(gpu, transforms.dispatches(buffer, vectors.length / (32 * size)), productsMax);
-  const content = await gpu.read(buffer);
-  buffer.destroy();
-  transforms.destroy();
-  return content;
+  await submitBounded(gpu, transforms.dispatches(buffer, vectors.length / (32 * size)));
+  return await gpu.read(buffer);
 }
 
-async function scalarsOf(
-  gpu: Gpu,
-  limbBits: LimbBits,
-  { zkey, witnesses, batches, options }: ScalarsRequest,
-): Promise<Uint8Array[]> {
-  const key = parseZkey(zkey, { level: 'header' });
-  const quotient = await GpuQuotient.create(gpu, limbBits, key, options);
+async function scalarsOf(gpu: Gpu, limbs: Limbs, { zkey, witnesses, batches }: ScalarsRequest): Promise<Uint8Array[]> {
+  const quotient = await GpuQuotient.create(gpu, limbs, openZkey(zkey));
   const results: Uint8Array[] = [];
   for (const proofs of batches) {
-    const buffer = gpu.buffer(witnesses.subarray(0, proofs * key.header.wires * 32));
-    const scalars = await quotient.compute(buffer, proofs);
-    results.push(await gpu.read(scalars));
-    for (const item of [buffer, scalars]) item.destroy();
+    const buffers = new Scratch(gpu, 0).take(quotient.scratchSizes(proofs));
+    gpu.write(buffers.witnesses, witnesses.subarray(0, buffers.witnesses.size));
+    await submitBounded(gpu, quotient.steps(buffers, proofs));
+    results.push(await gpu.read(buffers.scalars));
   }
-  quotient.destroy();
   return results;
 }

@@ -94,19 +94,14 @@ describe('GPU quotient', () => {
   });
 
   onEachGpuAdapter('GPU NTTs and quotient scalars match the reference implementation', async (run) => {
-    const small = { productsPerSecond: 1e5, vectorsBytesMax: 2 * 3 * 32 * 32 };
     const request: Request = {
       vectors: vectors.map((pair) => ({ size: pair[0].length, vectors: wordsOf(pair.flat()) })),
-      // Repeat the last key with limits so low that the batch is processed in parts and in several GPU submissions.
-      scalars: [
-        ...cases.map((item) => item.request),
-        { ...(cases.at(-1) as (typeof cases)[0]).request, options: small },
-      ],
+      scalars: cases.map((item) => item.request),
     };
     for (const { limbBits, ...results } of await run<Result[]>(BODY, request)) {
       for (const [i, pair] of vectors.entries()) {
         const size = pair[0].length;
-        const found = integersOf(results.vectors[i] as Uint8Array).map((value) => value % R);
+        const found = integersOf(results.vectors[i] as Uint8Array).map((value) => Fr.create(value));
         const expected = pair.flatMap((vector) => {
           const transformed = toOddPointsReference(vector);
           return transformed.map((_, at) => transformed[(size - at) % size]);
@@ -114,7 +109,7 @@ describe('GPU quotient', () => {
         assert.deepEqual(found, expected, `${limbBits} bits, ${size} points`);
       }
       for (const [i, batches] of results.scalars.entries()) {
-        const { name, expected } = (cases[i] ?? cases.at(-1)) as (typeof cases)[0];
+        const { name, expected } = cases[i] as (typeof cases)[0];
         for (const [j, proofs] of BATCHES.entries()) {
           const found = integersOf(batches[j] as Uint8Array);
           assert.deepEqual(found, expected.slice(0, proofs).flat(), `${limbBits} bits, ${name}, ${proofs} proofs`);

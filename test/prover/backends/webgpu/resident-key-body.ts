@@ -1,38 +1,59 @@
 /**
- * Runs in the child process of an `onEachGpuAdapter` test. Loads proving keys one after another into a GPU key cache
- * with room for one key, and computes the MSMs of the witnesses with each key.
+ * Runs in the child process of an `onEachGpuAdapter` test. Loads proving keys one after another, and computes the MSMs
+ * of a batch of witnesses with each, twice, in overlapping calls.
  */
 import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
-import {
-  type KeyMsms,
-  type KeysReport,
-  ResidentKeys,
-} from '../../../../src/prover/backends/webgpu/groth16/resident-key.ts';
-import type { LimbBits } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { ResidentKeys } from '../../../../src/prover/backends/webgpu/groth16/resident-keys.ts';
+import { FORMS, type FormName } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { openZkey } from '../../../../src/prover/formats/index.ts';
+
+export interface KeyRequest {
+  readonly zkey: Uint8Array;
+  readonly witnesses: Uint8Array;
+  /** The chains of each call. */
+  readonly calls: readonly (readonly number[])[];
+}
 
 export interface Request {
-  readonly limbBits: LimbBits;
-  readonly zkeys: readonly Uint8Array[];
-  readonly witnesses: Uint8Array;
+  readonly form: FormName;
+  readonly memoryBytesMax?: number;
+  readonly keys: readonly KeyRequest[];
 }
 
-export interface Result {
-  /** For each key, its MSM results and the contents of the cache after that key was loaded. */
-  readonly keys: readonly { readonly msms: KeyMsms; readonly report: KeysReport }[];
-  readonly rejection: string;
+export interface KeyResult {
+  /** The results of each call. */
+  readonly msms: readonly Uint8Array[];
+  /** The number of buffers that the calls have created and kept, and of those that are not zero afterwards. */
+  readonly kept: number;
+  readonly dirty: number;
 }
 
-export default async ({ limbBits, zkeys, witnesses }: Request): Promise<Result> => {
+export default async ({ form, memoryBytesMax, keys }: Request): Promise<KeyResult[]> => {
   const gpu = await openDawn();
-  const resident = new ResidentKeys(gpu, { limbBits, productsPerSecond: 25e6 }, { keysMax: 1, bytesMax: 2 ** 27 });
-  const keys = [];
-  let rejection = '';
-  for (const [i, zkey] of zkeys.entries()) {
-    await resident.load(`key ${i}`, zkey);
-    const key = resident.get(`key ${i}`);
-    if (key === undefined) throw new Error('the most recently loaded key was evicted');
-    keys.push({ msms: await key.computeMsms(witnesses), report: resident.report });
-    rejection = await key.computeMsms(witnesses.subarray(32)).then(String, ({ code }) => code);
+  const resident = new ResidentKeys(gpu, FORMS[form], memoryBytesMax);
+  const create = gpu.buffer.bind(gpu);
+  const results: KeyResult[] = [];
+  const kept = new Set<GPUBuffer>();
+  for (const [i, { zkey, witnesses, calls }] of keys.entries()) {
+    gpu.buffer = create;
+    await resident.load(`key ${i}`, openZkey(zkey));
+    const buffer = gpu.buffer(witnesses);
+    gpu.buffer = (content) => {
+      const created = create(content);
+      const destroy = created.destroy.bind(created);
+      created.destroy = () => {
+        kept.delete(created);
+        return destroy();
+      };
+      kept.add(created);
+      return created;
+    };
+    const reads = [];
+    for (const chains of calls) reads.push(await resident.submit(`key ${i}`, { buffer, chains }));
+    const msms = await Promise.all(reads.map((read) => read?.() ?? Promise.reject(new Error('the key was evicted'))));
+    let dirty = 0;
+    for (const each of kept) if (each.size > 0 && (await gpu.read(each)).some((byte) => byte !== 0)) dirty += 1;
+    results.push({ msms, kept: kept.size, dirty });
   }
-  return { keys, rejection };
+  return results;
 };

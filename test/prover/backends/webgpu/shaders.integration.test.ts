@@ -1,43 +1,31 @@
-/** Validates every shader, with both limb sizes, on Dawn's null backend. No GPU is required. */
+/** Validates every shader, in every form, on Dawn's null backend. No GPU is required. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { create, globals } from 'webgpu';
-import { Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
-import { fq2ProductsShader, knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
+import { Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
 import { digitsShader, scanShader } from '../../../../src/prover/backends/webgpu/wgsl/digits.ts';
-import { productSource } from '../../../../src/prover/backends/webgpu/wgsl/field.ts';
-import { type LimbBits, type Shader, shader } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
-import { machineSource } from '../../../../src/prover/backends/webgpu/wgsl/machine.ts';
-import { accumulateShader, collectShader, combineShader } from '../../../../src/prover/backends/webgpu/wgsl/msm.ts';
-import {
-  affineShader,
-  denominatorsShader,
-  enterShader,
-  inversesShader,
-} from '../../../../src/prover/backends/webgpu/wgsl/multiples.ts';
+import { FORMS, type Form, type Shader } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { accumulateShader, combineShader } from '../../../../src/prover/backends/webgpu/wgsl/msm.ts';
+import { multiplesShader } from '../../../../src/prover/backends/webgpu/wgsl/multiples.ts';
 import { tableShader, transformShader } from '../../../../src/prover/backends/webgpu/wgsl/ntt.ts';
 import { rowsShader, scalarsShader } from '../../../../src/prover/backends/webgpu/wgsl/qap.ts';
+import { shader } from '../../../../src/prover/backends/webgpu/wgsl/shader.ts';
 
-const shadersOf = (bits: LimbBits): Shader[] => [
-  productsShader(bits),
-  knownAnswerShader('fr', bits),
-  knownAnswerShader('fq', bits),
-  fq2ProductsShader(bits),
+const shadersOf = (form: Form, { limbs } = form): Shader[] => [
+  knownAnswerShader('fr', limbs),
   ...(['g1', 'g2'] as const).flatMap((group) => [
-    enterShader(group, bits),
-    denominatorsShader(group, bits),
-    inversesShader(group, bits),
-    affineShader(group, bits),
-    accumulateShader(group, bits),
-    combineShader(group, bits),
-    collectShader(group, bits),
+    knownAnswerShader(group, limbs),
+    multiplesShader(group, limbs),
+    accumulateShader(group, form),
+    combineShader(group, form),
   ]),
   digitsShader(),
   scanShader(),
-  transformShader(bits),
-  tableShader(bits),
-  ...(['folded', 'odd'] as const).flatMap((kind) => [rowsShader(bits, kind), scalarsShader(bits, kind)]),
+  transformShader(limbs),
+  tableShader(limbs),
+  ...(['folded', 'odd'] as const).flatMap((kind) => [rowsShader(limbs, kind), scalarsShader(limbs, kind)]),
 ];
 
 describe('shaders', () => {
@@ -51,16 +39,16 @@ describe('shaders', () => {
   // This also keeps `dawn` from being collected while it has a device.
   after(() => gpu.close().then(() => dawn));
 
-  for (const bits of [13, 32] as const) {
-    for (const shader of shadersOf(bits)) {
-      it(`the shader ${shader.name} compiles with ${bits}-bit limbs and passes the lint check`, async () => {
+  for (const [name, form] of Object.entries(FORMS)) {
+    for (const shader of shadersOf(form)) {
+      it(`the shader ${shader.name} compiles in the ${name} form and passes the lint check`, async () => {
         assert.deepEqual(lintShader(shader.source), []);
         await gpu.kernel(shader);
       });
     }
   }
 
-  const written = (body: string) => shader({ name: 'written', limbBits: 32, fields: ['fr'], buffers: [], body });
+  const written = (body: string) => shader({ name: 'written', buffers: [], body });
 
   it('a WGSL compilation error includes its line number', async () => {
     const wrong = written('@compute @workgroup_size(1) fn main() { let x: u32 = 1.5; }');
@@ -70,27 +58,6 @@ describe('shaders', () => {
   it('lintShader reports a var without an initialiser', () => {
     assert.deepEqual(lintShader('fn f() {\n  var x = 0u; var y: u32;\n}'), ['line 2: var y: u32; has no initialiser']);
     assert.deepEqual(lintShader('var<storage, read> a: array<u32>;\n// var x;\nvar x: u32 = 1u;'), []);
-  });
-});
-
-describe('shader generators', () => {
-  it('a sum of three products is rejected, because it can overflow with either limb size', () => {
-    assert.throws(() => productSource('f', 'fq', 13, 3), /a column of 3 products can exceed 32 bits/);
-    assert.throws(() => productSource('f', 'fq', 32, 3), /a sum of 3 products can exceed 256 bits/);
-  });
-
-  it('a jump to an earlier program, or to the start of its own, is rejected', () => {
-    const jumping = (target: string): string =>
-      machineSource({
-        registers: ['a'],
-        programs: { FIRST: ['a = [0]'], SECOND: ['a = a * a ? jump'], THIRD: ['[0] = a'] },
-        jumps: { jump: `next = select(END, ${target}, at.w == 1u);` },
-        load: 'Coordinate()',
-        store: '',
-      });
-    assert.throws(() => jumping('FIRST'), /backward jump to FIRST: a = a \* a \? jump/);
-    assert.throws(() => jumping('SECOND'), /backward jump to SECOND/);
-    assert.doesNotThrow(() => jumping('THIRD'));
   });
 });
 

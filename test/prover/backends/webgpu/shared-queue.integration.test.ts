@@ -10,11 +10,12 @@ import type { ProofInput } from '../../../../src/prover/backends/proof-steps.ts'
 import { Scheduler } from '../../../../src/prover/backends/scheduler.ts';
 import type { SharedCircuit } from '../../../../src/prover/backends/shared-circuits.ts';
 import type { WasmBackend } from '../../../../src/prover/backends/wasm/backend.ts';
-import { type AssistedCalls, wipe } from '../../../../src/prover/backends/webgpu/assist-calls.ts';
+import type { AssistedCalls } from '../../../../src/prover/backends/webgpu/assist-calls.ts';
 import { WebGpuBackend } from '../../../../src/prover/backends/webgpu/backend.ts';
 import type { MsmDevice } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { MSM_RESULT_BYTES } from '../../../../src/prover/backends/webgpu/groth16/msm-result.ts';
 import type { QueueContext } from '../../../../src/prover/backends/webgpu/shared-queue.ts';
+import { wipeBytes } from '../../../../src/prover/kernels/memory-regions.ts';
 import { unlessAborted } from '../../../../src/prover/threads/executor.ts';
 import type { Call, CallOptions } from '../../../../src/prover/threads/index.ts';
 import { packError } from '../../../../src/prover/threads/stacks.ts';
@@ -121,7 +122,7 @@ class Host {
   readonly #assist = async (call: Call<AssistedCalls>, { signal, onReleased }: CallOptions): Promise<unknown> => {
     if (call.kind === 'blind-slice') {
       await this.#step('blind', call.items[0]?.publicSignals[0], signal);
-      wipe(call.witnesses);
+      wipeBytes(call.witnesses);
       const isValid = (i: number) => this.#idAt(call.msms, i * MSM_RESULT_BYTES) === call.items[i]?.publicSignals[0];
       return call.items.map((item, i) => (isValid(i) ? { ...TIMINGS, ...item } : undefined));
     }

@@ -18,8 +18,10 @@ export function largestOf<Name extends string>(all: readonly ScratchSizes<Name>[
 }
 
 /** Returns the steps that wipe the used part of each buffer. */
-export const wipesOf = <Name extends string>(buffers: ScratchBuffers<NoInfer<Name>>, used: ScratchSizes<Name>): Overwrite[] =>
-  Object.entries<number>(used).map(([name, bytes]) => ({ target: buffers[name as Name], bytes }));
+export const wipesOf = <Name extends string>(
+  buffers: ScratchBuffers<NoInfer<Name>>,
+  used: ScratchSizes<Name>,
+): Overwrite[] => Object.entries<number>(used).map(([name, bytes]) => ({ target: buffers[name as Name], bytes }));
 
 export class Scratch {
   readonly bytesMax: number;

@@ -133,7 +133,7 @@ export class ResidentKey {
       const sums = gpu.read(buffers.sums, sumsBytes);
       // If the operation fails, nobody waits for this.
       sums.catch(() => undefined);
-      gpu.wipe([buffers.sums]);
+      gpu.wipe([buffers.sums, buffers.chains]);
       return () => sums;
     };
     return await gpu.operation(submitAll, () => scratch.clear());

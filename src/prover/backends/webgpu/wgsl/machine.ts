@@ -74,7 +74,9 @@ function interpreter({ registers, instructions }: Compiled): string {
     }
     const { target, first, factor, isSum, term } = instruction;
     const fields = operand(first) | (operand(factor) << FACTOR) | (operand(term) << TERM) | (operand(target) << TARGET);
-    return fields | flag('product', factor !== undefined) | flag(isSum ? 'plus' : 'minus', term !== undefined && !factor);
+    return (
+      fields | flag('product', factor !== undefined) | flag(isSum ? 'plus' : 'minus', term !== undefined && !factor)
+    );
   };
   const has = (name: keyof typeof FLAGS): string => `((code & ${hex(flag(name))}) != 0u)`;
   const cases = (statement: (register: string) => string): string =>
