@@ -122,7 +122,7 @@ export interface ProverSettings {
   readonly onGpuProfile?: (shaderMs: Readonly<Record<string, number>>, cpuMs: number) => void;
   /**
    * If true, the `webgpu` backend sends every proof to the GPU, and the threads prove only after a failure. By default,
-   * the GPU and the threads share the proofs according to their measured speeds.
+   * the GPU and the threads share the proofs according to the GPU's measured rate, and a software adapter is not used.
    * @experimental
    */
   readonly forceGpu?: boolean;
