@@ -453,7 +453,8 @@ export class SharedQueue {
     const generating = calls.filter(({ step, first }) => step === 'witness' && first.options.owner === options.owner);
     const own = calls.filter(({ first }) => first.group === group);
     const isAhead = own.some(({ step }) => step !== 'blind');
-    const needsWitnesses = key.rate.isFast && proofsIn(generating) < this.#context.scheduler.threads;
+    const hasMemory = proofsIn(own) * key.proofBytes < (CALLS_AHEAD + 1) * CALL_BYTES_MAX;
+    const needsWitnesses = key.rate.isFast && hasMemory && proofsIn(generating) < this.#context.scheduler.threads;
     if (sent + generating.length >= CALLS_AHEAD && !needsWitnesses) return 0;
     if (key.rate.isSlow && calls.some(({ step, first }) => step !== 'blind' && first.key === key)) return 0;
     const waiting = merged.reduce((sum, request) => sum + request.waiting.length, 0);
@@ -595,9 +596,6 @@ export class SharedQueue {
     if (prepared === undefined) return;
     try {
       await this.#gpu.loadKey(circuit, signal);
-      // The first call compiles the shaders, for which no task should wait.
-      const zeros = new Uint8Array(new SharedArrayBuffer(32 * circuit.key.header.wires));
-      if (!this.#isForced) await this.#gpu.computeMsms(circuit.digest, zeros, [1], signal);
       key.prepared = prepared;
       key.loadMs = Math.max(key.loadMs, performance.now() - startedAtMs);
     } catch (error) {

@@ -46,7 +46,7 @@ describe('deadlines of the GPU process', () => {
   for (const hang of ['compilation', 'blocking compilation', 'first dispatch'] as const) {
     it(`a ${hang} that never ends fails at the deadline of its shader, and is not tried again`, async (t) => {
       const { onWarning, stuck, pass } = useDriver(t, { hang });
-      const host = new GpuHost({ onWarning });
+      const host = new GpuHost({ onWarning, form: 'interpreted' });
       t.after(() => t.mock.timers.reset());
       t.after(() => host.close());
       const call = host.run('tune', null);
@@ -61,6 +61,15 @@ describe('deadlines of the GPU process', () => {
       await assert.rejects(host.run('report', null), NOT_COMPILED);
     });
   }
+
+  it('if the compiler crashes, the call continues with the interpreter, and a second crash fails it', async (t) => {
+    useDriver(t, { compiler: 'crashes' });
+    const warnings: string[] = [];
+    await using host = new GpuHost({ onWarning: (line) => warnings.push(line) });
+    await assert.rejects(host.run('tune', null), { code: 'prover_crashed' });
+    assert.match(`${warnings[0]}`, /^using the form interpreted, because .* compiling the shader msm-accumulate-g1/);
+    assert.equal(host.incarnation, 2);
+  });
 
   it('slow compilations are reported as steps, and together may exceed the time limit of their call', async (t) => {
     const { pass } = useDriver(t, {});
@@ -91,7 +100,7 @@ describe('deadlines of the GPU process', () => {
 
   it("a worker's test proof waits for a compilation until its deadline, and fails with its message", async (t) => {
     const { onWarning, stuck, pass } = useDriver(t, { hang: 'compilation' });
-    const proving = runTestProof({ backend: 'webgpu', onWarning }, t.signal);
+    const proving = runTestProof({ backend: 'webgpu', gpuForm: 'interpreted', onWarning }, t.signal);
     await stuck;
     pass(300);
     t.mock.timers.reset();

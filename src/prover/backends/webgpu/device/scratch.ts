@@ -33,14 +33,11 @@ export class Scratch {
     this.bytesMax = bytesMax;
   }
 
-  /** Returns buffers of at least these sizes. It keeps the larger buffers of earlier work while all fit in `bytesMax`. */
+  /** Returns buffers of at least these sizes. It drops those of earlier work before they would grow beyond `bytesMax`. */
   take<Name extends string>(sizes: ScratchSizes<Name>): ScratchBuffers<Name> {
     const held = Object.fromEntries([...this.#buffers].map(([name, { size }]) => [name, size]));
-    if (
-      totalOf(Object.values(largestOf([held, sizes]))) >
-      Math.max(this.bytesMax, totalOf(Object.values(held)), totalOf(Object.values(sizes)))
-    )
-      this.clear();
+    const totalWith = (other: ScratchSizes<string>): number => totalOf(Object.values(largestOf([held, other])));
+    if (totalWith(sizes) > Math.max(this.bytesMax, totalWith({}))) this.clear();
     for (const [name, bytes] of Object.entries<number>(sizes)) {
       const buffer = this.#buffers.get(name);
       if (buffer && buffer.size >= bytes) continue;

@@ -46,6 +46,7 @@ export function planKey(gpu: Gpu, key: ZkeyFile, tableBytesMax: number): Planned
     planMsm(gpu, {
       group: names.includes('b2') ? 'g2' : 'g1',
       arrays: names.map((name) => pointSource(key, name)),
+      workBytesMax: tableBytesMax / 4,
       tableBytesMax: (tableBytesMax * bytesOf(...names)) / bytesOf('a', 'b2', 'c', 'h'),
     });
   const msms = [plan('a'), plan('b2'), plan('c', 'h')] as const;

@@ -13,9 +13,9 @@ import { type PlannedKey, planKey, ResidentKey, type Witnesses } from './residen
 /** The parts of the memory that the working buffers may take, and the tables of one key. The keys share what the buffers leave. */
 const SHARES = { scratch: 1 / 4, tables: 1 / 2 };
 
-/** WebGPU does not tell how much memory a card has, but a larger card allows larger buffers. */
+/** WebGPU does not tell how much memory a card has. Its limit on buffers is only a hint, so the default stays moderate. */
 const defaultBytesMax = ({ limits, software }: AdapterReport): number =>
-  software ? 2 ** 30 : Math.min(2 ** 33, Math.max(2 ** 30, 2 * limits.bufferBytesMax));
+  software ? 2 ** 30 : Math.min(2 ** 32, Math.max(2 ** 30, 2 * limits.bufferBytesMax));
 
 interface Entry extends Pick<PlannedKey, 'bytes' | 'tableBytes' | 'canShrink'> {
   readonly key: ResidentKey;
@@ -58,7 +58,6 @@ export class ResidentKeys {
         const canRetry =
           error instanceof GpuMemoryError && (this.#evictOtherThan(digest) || this.#shrink(digest, planned));
         if (!canRetry) throw error;
-        this.#scratch.clear();
       }
     }
   }
@@ -121,6 +120,8 @@ export class ResidentKeys {
   }
 
   #drop(digest: string): void {
+    // The working buffers may have grown for this key.
+    this.#scratch.clear();
     this.#keys.get(digest)?.key.destroy();
     this.#keys.delete(digest);
   }

@@ -1,7 +1,7 @@
 /** Chooses the form of the shaders for a GPU: the one that adds points fastest, among those that pass the known-answer tests. */
 import { ZkraftError } from '../../../../common/core/index.ts';
 import { wordsOf } from '../device/elements.ts';
-import type { Gpu } from '../device/index.ts';
+import { type Gpu, GpuMemoryError } from '../device/index.ts';
 import { largeElements } from '../device/known-answers.ts';
 import { pointBytes } from '../msm/plan.ts';
 import { PRODUCTS } from '../wgsl/curve.ts';
@@ -25,7 +25,7 @@ export interface TuningOptions {
 }
 
 /** Duration of a reliable measurement, although its end is noticed about 1 ms late (../device/polling.ts). */
-const TRIAL_MS = 25;
+const TRIAL_MS = 16;
 const THREADS_MAX = 2 ** 19;
 /** The sizes of the first and of the largest trial, in additions. */
 const ADDITIONS = { first: 2 ** 14, last: 2 ** 30 };
@@ -36,7 +36,11 @@ export async function tune(gpu: Gpu, { form, remembered, onRejected }: TuningOpt
   const rejected = new Map<FormName, ZkraftError>();
   /** Returns undefined if the form cannot be compiled, or computes a wrong result. */
   const attempt = (name: FormName, work: () => Promise<Tuning>): Promise<Tuning | undefined> =>
-    gpu.operation(work).catch((error: unknown) => void rejected.set(name, ZkraftError.from(error)));
+    gpu.operation(work).catch((error: unknown) => {
+      if (error instanceof GpuMemoryError) throw error;
+      rejected.set(name, ZkraftError.from(error));
+      return undefined;
+    });
   const checked = (tuning: Tuning): Promise<Tuning | undefined> =>
     attempt(tuning.form, async () => {
       gpu.productsPerSecond = tuning.productsPerSecond ?? gpu.productsPerSecond;
@@ -63,10 +67,14 @@ export async function tune(gpu: Gpu, { form, remembered, onRejected }: TuningOpt
   return chosen;
 }
 
-/** Times the accumulation shader of G1. Every thread adds the same coordinates again and again, in a bucket of its own. */
+/**
+ * Times the accumulation shader of G1. Every thread adds the same coordinates again and again, in a bucket of its own. The
+ * work doubles until the time is long and grows with it, so that a delay by another program is not taken for the speed.
+ */
 async function productsPerSecond(gpu: Gpu, form: FormName): Promise<number> {
   const kernel = await gpu.kernel(accumulateShader('g1', FORMS[form]));
-  for (let additions = ADDITIONS.first; ; additions *= 2) {
+  let [fastest, previousMs] = [0, 0];
+  for (let additions = ADDITIONS.first; additions <= ADDITIONS.last; additions *= 2) {
     const threads = Math.min(THREADS_MAX, additions / 16);
     const length = additions / threads;
     const contents = [wordsOf(largeElements(2, 3n)), 4 * length, new Uint32Array(threads).fill(length)];
@@ -76,7 +84,9 @@ async function productsPerSecond(gpu: Gpu, form: FormName): Promise<number> {
     await gpu.run([{ kernel, buffers, numbers: [0, threads, 1, 0, 0, 0, 1, length] }]);
     const ms = performance.now() - startMs;
     for (const buffer of buffers) buffer.destroy();
-    if (ms >= TRIAL_MS || additions === ADDITIONS.last)
-      return Math.round((PRODUCTS.mixedAddition * additions * 1000) / ms);
+    fastest = Math.max(fastest, (PRODUCTS.mixedAddition * additions * 1000) / ms);
+    if (previousMs >= TRIAL_MS && ms >= 1.5 * previousMs) break;
+    previousMs = ms;
   }
+  return Math.round(fastest);
 }

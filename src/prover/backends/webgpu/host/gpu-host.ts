@@ -4,8 +4,9 @@
  *
  * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued calls reject
  * with `prover_crashed`, so that callers can fall back to the CPU. New calls are rejected during a backoff period, after
- * which the next call starts a new child. After a shader compilation has passed its deadline, all calls reject with
- * `backend_unavailable`, because each new child would occupy a CPU for minutes with the same shader.
+ * which the next call starts a new child. A child that ends in a compilation is replaced once, by one with the smallest
+ * shaders. If one of those passes its deadline, all calls reject with `backend_unavailable`, because each new child
+ * would occupy a CPU for minutes with the same shader.
  *
  * The child starts with the first call and does not keep the parent alive while idle.
  */
@@ -95,9 +96,11 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   /** Number of times that the child process has died or failed to start since the last successful call. */
   #crashes = 0;
   #closing: Promise<void> | undefined;
+  #form: GpuHostOptions['form'];
 
   constructor(options: GpuHostOptions = {}) {
     this.#options = options;
+    this.#form = options.form;
   }
 
   get waiting(): number {
@@ -201,10 +204,9 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     const kill = (): void => {
       if (this.#sent[0] !== entry) return;
       const child = this.#process;
-      // Killing the child to stop a call does not count as a crash: other calls continue on a new child without backoff.
-      this.#waiting.unshift(...this.#detachProcess().filter(({ isCancelled }) => !isCancelled));
+      // Killing the child to stop a call does not count as a crash.
+      this.#resendCalls();
       child?.kill(aborted());
-      this.#dispatch();
     };
     // The timer can be unreferenced because the busy child keeps the event loop alive.
     setTimeout(kill, this.#options.graceMs ?? GRACE_MS).unref();
@@ -264,7 +266,6 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
       adapter,
       dawn,
       memoryBytesMax,
-      form,
       cacheDir,
       onProfile,
       silenceMsMax,
@@ -273,11 +274,16 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     this.#incarnation += 1;
     const started = new SupervisedProcess({
       file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
-      selection: { adapter, dawn, memoryBytesMax, form, cacheDir, isProfiled: onProfile !== undefined },
+      selection: { adapter, dawn, memoryBytesMax, form: this.#form, cacheDir, isProfiled: onProfile !== undefined },
       silenceMsMax,
       onMessage: (message) => this.#onMessage(message),
       onEnd: (reason) => {
-        if (this.#process === started) this.#fail(reason);
+        if (this.#process !== started) return;
+        const mayCompileSmallerShaders = started.isCompiling && this.#form === undefined && !this.isSoftware;
+        if (!mayCompileSmallerShaders) return this.#fail(reason);
+        this.#form = 'interpreted';
+        onWarning(`using the form interpreted, because ${reason.problem}`);
+        this.#resendCalls();
       },
       onWarning,
     });
@@ -304,6 +310,12 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
         entry.settle({ ok: message.result });
       } else if (message.type === 'failed') entry.settle({ error: unpackError(message.error) });
     }
+    this.#dispatch();
+  }
+
+  /** Forgets the child process. Its calls continue on a new one, without backoff. */
+  #resendCalls(): void {
+    this.#waiting.unshift(...this.#detachProcess().filter(({ isCancelled }) => !isCancelled));
     this.#dispatch();
   }
 

@@ -97,6 +97,10 @@ export class SupervisedProcess {
     return this.#report !== undefined;
   }
 
+  get isCompiling(): boolean {
+    return this.#shader !== undefined;
+  }
+
   /** Whether the process was killed because a shader compilation passed its deadline. */
   get hasCompileTimedOut(): boolean {
     return this.#hasCompileTimedOut;

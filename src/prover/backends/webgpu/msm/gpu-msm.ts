@@ -26,7 +26,9 @@ export interface FixedPoints {
   readonly arrays: readonly PointArray[];
   /** GPU memory budget in bytes for the precomputed multiples of the points. */
   readonly tableBytesMax: number;
-  /** More points than this are split across several tables. The default depends on the GPU's buffer binding limit. */
+  /** Budget in bytes for each scratch buffer of one proof. It is never below the 128 MiB that every adapter allows. */
+  readonly workBytesMax?: number;
+  /** More points than this are split across several tables. The default depends on `workBytesMax`. */
   readonly pointsMax?: number | undefined;
 }
 
@@ -77,9 +79,10 @@ type Kernels = Readonly<Record<'digits' | 'scan' | 'accumulate' | 'combine', Ker
 export function planMsm(gpu: Gpu, points: FixedPoints): PlannedMsm {
   const { group, arrays, tableBytesMax } = points;
   const { bindingBytesMax } = gpu.report.limits;
+  const workBytesMax = Math.min(bindingBytesMax, Math.max(2 ** 27, points.workBytesMax ?? 0));
   const all = arrays.map((array) => finitePoints(group, array));
   const count = all.reduce((sum, { length }) => sum + length, 0);
-  const parts = Math.ceil(count / (points.pointsMax ?? pointsMax(group, bindingBytesMax)));
+  const parts = Math.ceil(count / (points.pointsMax ?? pointsMax(group, workBytesMax)));
   const tables = Array.from({ length: parts }, (_, part) => {
     const first = Math.floor((part * count) / parts);
     const end = Math.floor(((part + 1) * count) / parts);
@@ -89,7 +92,10 @@ export function planMsm(gpu: Gpu, points: FixedPoints): PlannedMsm {
       runs.push({ array, indices: indices.subarray(Math.max(0, first - before), Math.max(0, end - before)) });
       before += indices.length;
     }
-    return { plan: planTable(group, end - first, { bindingBytesMax, tableBytesMax: tableBytesMax / parts }), runs };
+    return {
+      plan: planTable(group, end - first, { bindingBytesMax, workBytesMax, tableBytesMax: tableBytesMax / parts }),
+      runs,
+    };
   });
   return { ...points, tables };
 }

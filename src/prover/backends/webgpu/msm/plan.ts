@@ -11,7 +11,8 @@ import { COORDINATE_PRODUCTS, type GroupName, PRODUCTS, partsOf } from '../wgsl/
 /** Number of bits that the windows must cover: the 253 of a magnitude up to r / 2, and the carry from signed digits. */
 const SCALAR_BITS = 254;
 const WIDTH_MIN = 2;
-const WIDTH_MAX = 20;
+/** Wider windows would save a tenth of the additions of the largest keys, but one workgroup scans all buckets of a proof. */
+const WIDTH_MAX = 17;
 export const ENTRY_BYTES = 4;
 /** Maximum number of bucket entries that one thread accumulates. */
 export const SLICE_MAX = 64;
@@ -39,6 +40,8 @@ export interface TableLimits {
   /** Maximum size in bytes of one storage buffer binding. */
   readonly bindingBytesMax: number;
   readonly tableBytesMax: number;
+  /** Maximum size in bytes of one scratch buffer, which is at most `bindingBytesMax`. */
+  readonly workBytesMax: number;
 }
 
 export const tableBytes = ({ group, points, stored }: TablePlan): number => points * stored * affineBytes(group);
@@ -57,12 +60,12 @@ const workBytes = ({ group, points, windows, passes, buckets }: TablePlan): numb
   Math.max(points * windows * ENTRY_BYTES, (2 * passes * buckets + (points * windows) / SLICE_MAX) * pointBytes(group));
 
 /**
- * Returns the maximum number of points per table. The points must fit in one buffer of `bindingBytesMax` bytes, and
+ * Returns the maximum number of points per table. The points must fit in one buffer of `bufferBytes` bytes, and
  * their bucket entries must fit in a second buffer of that size. The calculation assumes 20 entries per point (13-bit
  * windows).
  */
-export const pointsMax = (group: GroupName, bindingBytesMax: number): number =>
-  Math.floor(bindingBytesMax / Math.max(affineBytes(group), 20 * ENTRY_BYTES));
+export const pointsMax = (group: GroupName, bufferBytes: number): number =>
+  Math.floor(bufferBytes / Math.max(affineBytes(group), 20 * ENTRY_BYTES));
 
 /**
  * Among the plans that fit the limits, returns the plan with the fewest multiplications. Throws a `RangeError` if no
@@ -84,7 +87,8 @@ export function planTable(group: GroupName, points: number, limits: TableLimits)
       };
       const bytes = tableBytes(plan);
       const fits =
-        Math.max(bytes, workBytes(plan)) <= limits.bindingBytesMax &&
+        bytes <= limits.bindingBytesMax &&
+        workBytes(plan) <= limits.workBytesMax &&
         (plan.stored === 1 || bytes <= limits.tableBytesMax);
       if (fits) plans.push(plan);
     }
@@ -92,7 +96,7 @@ export function planTable(group: GroupName, points: number, limits: TableLimits)
   const [first, ...others] = plans;
   if (first === undefined)
     throw new RangeError(
-      `an MSM of ${points} points needs a GPU buffer that exceeds the binding limit of ${limits.bindingBytesMax} bytes`,
+      `an MSM of ${points} points needs a GPU buffer that exceeds the limit of ${limits.workBytesMax} bytes`,
     );
   return others.reduce((best, plan) => (productsOf(plan) < productsOf(best) ? plan : best), first);
 }

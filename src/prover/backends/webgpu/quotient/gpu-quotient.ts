@@ -29,7 +29,7 @@ export class GpuQuotient {
    * coefficients, one witness or one proof's NTT vectors exceed the GPU's buffer binding limit.
    */
   static async create(gpu: Gpu, limbs: Limbs, key: ZkeyFile): Promise<GpuQuotient> {
-    const rows = sparseRows(key, limbs);
+    const rows = await sparseRows(key, limbs);
     const points = pointSource(key, 'h').to;
     if (rows.rowsEnd > points) {
       const reason = `cover ${points} rows, but the coefficients refer to row ${rows.rowsEnd - 1}`;

@@ -33,12 +33,18 @@ export interface SparseRows {
   readonly rowsEnd: number;
 }
 
-/** Reads a key's coefficients as sparse rows. Throws `zkey_invalid`. */
-export function sparseRows({ file, header, ranges }: ZkeyFile, limbs: Limbs): SparseRows {
+/** Reads a key's coefficients as sparse rows. Rejects with `zkey_invalid`. */
+export async function sparseRows({ file, header, ranges }: ZkeyFile, limbs: Limbs): Promise<SparseRows> {
   const { domainSize } = header;
   // The section begins with the number of entries.
   const range = { offset: ranges.coefficients.offset + 4, length: ranges.coefficients.length - 4 };
-  const chunks = () => readChunks(file, range, CHUNK_ENTRIES * COEFFICIENT_BYTES);
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for (const chunk of readChunks(file, range, CHUNK_ENTRIES * COEFFICIENT_BYTES)) {
+      yield chunk;
+      // A large key takes longer than the parent waits for a heartbeat.
+      await new Promise((resolve) => setTimeout(resolve));
+    }
+  }
   const counts = [new Uint32Array(domainSize), new Uint32Array(domainSize)] as const;
   /** Adds 1 to the count for the matrix and the row of an entry, and returns the previous count. */
   const advance = (view: DataView, at: number): number => {
@@ -49,7 +55,7 @@ export function sparseRows({ file, header, ranges }: ZkeyFile, limbs: Limbs): Sp
     return count;
   };
   let count = 0;
-  for (const chunk of chunks()) {
+  for await (const chunk of chunks()) {
     checkCoefficients(chunk, count, header);
     const view = viewOf(chunk);
     for (let at = 0; at < chunk.length; at += COEFFICIENT_BYTES) advance(view, at);
@@ -73,7 +79,7 @@ export function sparseRows({ file, header, ranges }: ZkeyFile, limbs: Limbs): Sp
 
   const pool = new ValuePool(limbs);
   const terms = new Uint32Array(2 * count);
-  for (const chunk of chunks()) {
+  for await (const chunk of chunks()) {
     const view = viewOf(chunk);
     for (let at = 0; at < chunk.length; at += COEFFICIENT_BYTES) {
       const term = advance(view, at);

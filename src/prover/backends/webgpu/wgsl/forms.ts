@@ -1,4 +1,4 @@
-/** The forms in which the shaders can compute. They give the same results. ../device/tuning.ts chooses one. */
+/** The forms in which the shaders can compute. They give the same results. ../groth16/tuning.ts chooses one. */
 import type { Limbs } from './limbs.ts';
 import { NARROW_LIMBS } from './narrow-limbs.ts';
 import { WIDE_LIMBS } from './wide-limbs.ts';
