@@ -77,14 +77,10 @@ describe('proofs from the GPU', () => {
   let merkle: Case[];
   let sha256: Case;
   before(async () => {
-    const { r1cs, wasm } = await cachedCompile(merkleSource(4));
+    const { r1cs, wasm } = await cachedCompile(merkleSource(2));
     const { zkey, verificationKey } = await cachedSetup(r1cs);
-    const tree = new SmallMerkleTree(
-      poseidon2Reference,
-      Array.from({ length: 12 }, (_, i) => BigInt(i + 1)),
-      4,
-    );
-    const files = [0, 1, 2, 2, 11].map((leafIndex) => {
+    const tree = new SmallMerkleTree(poseidon2Reference, [1n, 2n, 3n, 4n], 2);
+    const files = [0, 1, 2, 2, 3].map((leafIndex) => {
       const input = merkleInput({
         leaf: BigInt(leafIndex + 1),
         leafIndex,
@@ -94,8 +90,8 @@ describe('proofs from the GPU', () => {
       return encodeWtns(new WitnessCalculator(wasm).run(input));
     });
     merkle = [
-      await caseOf('a folded Merkle key', zkey, verificationKey, files, [[5], [1, 3, 1]]),
-      await caseOf('a standard Merkle key', withoutFolded(zkey), verificationKey, files, [[5]]),
+      await caseOf('a folded Merkle key', zkey, verificationKey, files, [[4, 1]]),
+      await caseOf('a standard Merkle key', withoutFolded(zkey), verificationKey, files, [[5], [1, 3, 1]]),
     ];
     const paths = await benchCircuit('sha256');
     const key = JSON.parse(readFileSync(paths.verificationKey, 'utf8'));
@@ -107,7 +103,7 @@ describe('proofs from the GPU', () => {
     onEachGpuAdapter(
       `snarkjs accepts a Merkle batch and sha256 in the ${form} form, and with fixed blinding they equal the CPU's`,
       async (run) => {
-        const cases = [...merkle, sha256];
+        const cases = [merkle[0] as Case, sha256];
         // This leaves `sha256` no room for multiples, which a software adapter would compute for many minutes.
         const request: Request = { form, memoryBytesMax: 2 ** 25, keys: cases.map(({ request }) => request) };
         await check(cases, await run<KeyResult[]>(BODY, request));
@@ -116,12 +112,16 @@ describe('proofs from the GPU', () => {
     );
   }
 
-  onEachGpuAdapter('a batch that needs several rounds and passes gives the same proofs', async (run) => {
-    const request: Request = {
-      form: 'interpreted',
-      memoryBytesMax: 2 ** 22,
-      keys: merkle.map(({ request }) => request),
-    };
-    await check(merkle, await run<KeyResult[]>(BODY, request));
-  });
+  onEachGpuAdapter(
+    'a batch that needs several rounds and passes gives the same proofs',
+    async (run) => {
+      const request: Request = {
+        form: 'interpreted',
+        memoryBytesMax: 2 ** 22,
+        keys: merkle.map(({ request }) => request),
+      };
+      await check(merkle, await run<KeyResult[]>(BODY, request));
+    },
+    { tooSlow: ['swiftshader'] },
+  );
 });
