@@ -246,6 +246,7 @@ export class Gpu {
       ? new Timestamps(device, encoder, commands.length)
       : undefined;
     let pass: GPUComputePassEncoder | undefined;
+    let bound: (Omit<Dispatch, 'numbers'> & { readonly group: GPUBindGroup }) | undefined;
     for (const [i, command] of commands.entries()) {
       if (timestamps || 'target' in command) {
         pass?.end();
@@ -257,10 +258,10 @@ export class Gpu {
         numbers.set(command.numbers, (i * NUMBERS_BYTES) / 4);
         pass ??= encoder.beginComputePass(timestamps?.ofPass(kernel.name));
         pass.setPipeline(kernel.pipeline);
-        pass.setBindGroup(
-          0,
-          kernel.bind(buffers, { buffer: uniforms, offset: i * NUMBERS_BYTES, size: NUMBERS_BYTES }),
-        );
+        // Creating a bind group takes longer than the rest of a dispatch.
+        if (bound?.kernel !== kernel || bound.buffers !== buffers)
+          bound = { kernel, buffers, group: kernel.bind(buffers, { buffer: uniforms, size: NUMBERS_BYTES }) };
+        pass.setBindGroup(0, bound.group, [i * NUMBERS_BYTES]);
         const workgroups = Math.max(1, Math.ceil((end - first) / kernel.workgroupSize));
         const rows = Math.ceil(workgroups / WORKGROUPS_MAX);
         pass.dispatchWorkgroups(Math.ceil(workgroups / rows), rows);
@@ -348,7 +349,7 @@ export class Kernel {
       ...shader.buffers.map(({ writable }): GPUBufferBindingLayout => {
         return { type: writable ? 'storage' : 'read-only-storage' };
       }),
-      { type: 'uniform' } as const,
+      { type: 'uniform', hasDynamicOffset: true } as const,
     ];
     const layout = device.createBindGroupLayout({
       entries: entries.map((buffer, binding) => ({ binding, visibility: GPUShaderStage.COMPUTE, buffer })),

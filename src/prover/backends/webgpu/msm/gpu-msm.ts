@@ -193,9 +193,10 @@ export class GpuMsm {
     const length = Math.min(SLICE_MAX, Math.max(SLICE_MIN, Math.ceil((proofs * entries) / THREADS_TARGET)));
     const slices = Math.ceil(entries / length);
     const parts = proofs * slices;
+    const buffers = [scratch.points, scratch.partBuckets, table.tasks, round.chains, round.sums];
     const combine = (operation: number, threads: number, additions: number, start = 0, count = 0): Work => ({
       kernel: this.#kernels.combine,
-      buffers: [scratch.points, scratch.partBuckets, table.tasks, round.chains, round.sums],
+      buffers,
       threads,
       numbers: [
         round.first,
