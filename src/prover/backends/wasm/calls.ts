@@ -1,7 +1,7 @@
 /** The calls that a proving thread serves for the `wasm` backend. Each proof is verified before it leaves its thread. */
 
 import { type Region, wipeMemory } from '../../kernels/memory-regions.ts';
-import type { Share } from '../../polynomials/index.ts';
+import type { Share } from '../../polynomials/kernel-memory.ts';
 import { type Call, handleCall } from '../../threads/calls.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, selfCheck, type TimedProof, withWitness } from '../proof-steps.ts';
