@@ -67,7 +67,7 @@ async function check(cases: readonly Case[], results: readonly KeyResult[]): Pro
           fixedBlinding(BLINDING),
         );
         assert.deepEqual(found, proof, `${name}, proof ${j}`);
-        assert.ok(await snarkjsVerify(verificationKey, signals, found), `${name}, proof ${j}`);
+        assert.ok(await snarkjsVerify(verificationKey, signals, found ?? assert.fail()), `${name}, proof ${j}`);
       }
     }
   }

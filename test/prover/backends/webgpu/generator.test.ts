@@ -14,6 +14,67 @@ import { SeededRandom } from '../../../support/seeded-random.ts';
 const compiled = (...lines: string[]) =>
   compile({ kept: { a: 1 }, given: { b: 0.01 }, scratch: ['t'], entries: ['MAIN'], programs: { MAIN: lines } });
 
+type LimbsByName = Record<string, number>;
+
+/** Translates a product of wide limbs to JavaScript, on a GPU that fuses nothing and always rounds floats in one direction. */
+function emulated(name: string, direction: 1 | -1): (...operands: LimbsByName[]) => number[] {
+  const [, parameters = '', body = ''] =
+    new RegExp(`fn ${name}\\((.*?)\\) -> F \\{(.*?)\\}`, 's').exec(WIDE_LIMBS.field('fq', Q)) ?? [];
+  const code = body
+    .replaceAll('0x1p-24f', '(2 ** -24)')
+    .replace(/\b(\d+)[iuf]\b/g, '$1')
+    .replace(/\((lo\d+) \* (-?\d+)\)/g, 'Math.imul($1, $2)')
+    .replace(/(lo\d+) \+= (.*?);/g, '$1 = ($1 + ($2)) | 0;')
+    .replace(/(hi\d+) = (.*?);/g, '$1 = round($2);');
+  const round = (x: number): number => {
+    const ulp = 2 ** (Math.floor(Math.log2(Math.abs(x))) - 23);
+    return x && direction * Math.ceil((direction * x) / ulp) * ulp;
+  };
+  const builtIns = {
+    round,
+    fma: (a: number, b: number, c: number) => round(a * b) + c,
+    f32: Number,
+    i32: Math.trunc,
+    F: Array.of,
+  };
+  const run = new Function(...Object.keys(builtIns), parameters.replaceAll(': F', ''), code);
+  return (...operands) => run(...Object.values(builtIns), ...operands);
+}
+
+function limbsOf(value: bigint): LimbsByName {
+  const half = ((2n ** 264n - 1n) / (2n ** 24n - 1n)) << 23n;
+  return Object.fromEntries(
+    Array.from({ length: 11 }, (_, i) => [
+      `l${i}`,
+      Number(BigInt.asUintN(24, (value + half) >> BigInt(24 * i))) - 2 ** 23,
+    ]),
+  );
+}
+
+describe('wide limbs', () => {
+  for (const direction of [1, -1] as const) {
+    it(`give exact products of extreme operands if every float is rounded ${direction > 0 ? 'up' : 'down'}`, () => {
+      const [product, square, dot] = [
+        emulated('fq_product', direction),
+        emulated('fq_square', direction),
+        emulated('fq_dot', direction),
+      ];
+      const check = (limbs: number[], products: bigint, d: bigint): void => {
+        const value = limbs.reduceRight((sum, limb) => (sum << 24n) + BigInt(limb), 0n);
+        assert.equal(((value + d) * WIDE_LIMBS.factor - products) % Q, 0n);
+      };
+      for (const a of WIDE_LIMBS.extremes(Q)) {
+        for (const b of WIDE_LIMBS.extremes(Q)) {
+          const [x, y] = [limbsOf(a), limbsOf(b)];
+          check(product(x, y, x), a * b, a);
+          check(square(x, y), a * a, b);
+          check(dot(x, y, y, x, y), 2n * a * b, b);
+        }
+      }
+    });
+  }
+});
+
 describe('the shader generator', () => {
   it('keeps every column of wide limbs within the floating-point bound [mutant:gpu-column-unbounded]', () => {
     assert.doesNotThrow(() => [WIDE_LIMBS.field('fq', Q), WIDE_LIMBS.field('fr', R)]);
