@@ -156,6 +156,10 @@ const TITLES: Readonly<Record<string, string>> = {
   core_hours_per_million: 'Core-hours per million',
   wal_bytes: 'WAL',
   gpu_share_percent: 'GPU share',
+  gpu_ms: 'GPU time',
+  gpu_idle_percent: 'GPU idle',
+  host_cpu_ms: 'Host CPU time',
+  gpu_process_cpu_ms: "GPU process's CPU time",
 };
 /** Figures without a column of their own. A bound appears in its figure's cell, and the others only in the JSON report. */
 const WITHOUT_COLUMN = /_(low|high)$|^(submit|assign|total)_max_ms$|^(planned_tasks|overloaded|generator_behind_ms)$/;

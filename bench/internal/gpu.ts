@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { deserialize } from 'node:v8';
-import type { MerklePath } from '../../src/common/index.ts';
+import { type MerklePath, threadCpuMs } from '../../src/common/index.ts';
 import {
   circuitFromFiles,
   createProver,
@@ -82,7 +82,7 @@ export async function gpu(options: InternalOptions<'gpu'>, context: BenchContext
     const backlog = (ms: number) => runBacklog(run, isAlone || prover.isSoftware ? 1 : prover.slots, ms);
     await backlog(500 * seconds);
     shaderMs.clear();
-    const before = { cpu: process.cpuUsage(), loop: performance.eventLoopUtilization(), driverCpuMs };
+    const before = { cpu: process.cpuUsage(), mainMs: threadCpuMs(), driverCpuMs };
     const { backends, elapsedMs } = await backlog(1_000 * seconds);
     context.signal.throwIfAborted();
     if (backends.some((backend) => backend !== 'webgpu')) throw failure(`the CPU took over: ${warnings.join('; ')}`);
@@ -95,7 +95,7 @@ export async function gpu(options: InternalOptions<'gpu'>, context: BenchContext
       gpu_ms: busyMs / proofs,
       gpu_idle_percent: 100 * Math.max(0, 1 - busyMs / elapsedMs),
       host_cpu_ms: (user + system) / 1_000 / proofs,
-      main_thread_ms: performance.eventLoopUtilization(before.loop).active / proofs,
+      main_thread_ms: (threadCpuMs() - before.mainMs) / proofs,
       gpu_process_cpu_ms: (driverCpuMs - before.driverCpuMs) / proofs,
     };
     const shaders = [...shaderMs]
@@ -120,14 +120,20 @@ export async function gpu(options: InternalOptions<'gpu'>, context: BenchContext
       });
     }
   }
-  const params = { adapter: prover.device ?? '', form: form?.[0] ?? 'chosen', threads };
+  const params = { adapter: prover.device ?? '', ...(form && { form: form.join() }), threads };
   return {
     answers: summary.map(({ name, figures }) => ({
       subject: name,
       figure: `${Number(figures.proofs_per_s.toPrecision(3))} proofs/s, with the GPU idle for ${Math.round(figures.gpu_idle_percent)}%`,
     })),
-    results: [{ title: 'one proof on the GPU', params, rows: summary }, ...results],
-    notes: ["The host's CPU time is that of the prover's process, including its main thread."],
+    results: [{ title: 'the cost of a proof', params, rows: summary }, ...results],
+    notes: [
+      `Leaves are proved in batches of ${CHUNK_TASKS}, which fill the prover's slots as a backlog does. With one at a time, the rate is the inverse of the latency.`,
+      "The GPU's time comes from timestamp queries. The GPU is idle for the rest of the elapsed time.",
+      "The host's CPU time is that of the prover's process, including its main thread. The GPU's process is counted separately, and as other load.",
+      'The quotient takes quotient-rows, ntt and quotient-scalars. An MSM sorts (msm-digits, msm-scan), adds points to buckets (msm-accumulate) and sums the buckets (msm-combine).',
+      'Without --form, the shaders have the form that zkraft info --gpu-test names.',
+    ],
     warnings,
   };
 }

@@ -83,7 +83,8 @@ export async function launchWorker(
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = await workerDirectory(config);
   const { device, isSoftware } = dependencies.prover;
-  if (isSoftware) dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so --backend wasm is faster`);
+  if (isSoftware)
+    dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so the CPU threads make all proofs`);
   const kernel = config.get('zkp.kernel');
   const hasNetwork =
     (joined ?? dependencies.coordinatorAddresses) !== undefined ||

@@ -211,6 +211,12 @@ describe('GpuHost payloads and overlapping calls', { timeout: 120_000 }, () => {
     assert.deepEqual(events, ['write ended', 'closed']);
   });
 
+  it("a terminal's Ctrl-C does not reach the GPU process, which leads a process group of its own", async () => {
+    await using host = fakeHost();
+    await host.run('echo', 1);
+    assert.doesNotThrow(() => process.kill(-(host.pid ?? assert.fail()), 0));
+  });
+
   it('the GPU process receives its settings and sends profiles', async () => {
     const profiles: unknown[] = [];
     const settings = { memoryBytesMax: 5, form: 'wide', cacheDir: '/cache' } as const;

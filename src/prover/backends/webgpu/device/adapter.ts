@@ -105,8 +105,9 @@ function runListing(variables: NodeJS.ProcessEnv, signal?: AbortSignal): Promise
   return new Promise((resolve) => {
     execFile(process.execPath, args, options, (error, _, log) => {
       if (error?.killed) resolve({ log, failure: `did not respond within ${LISTING_TIMEOUT_MS / 1_000} s` });
-      // Some drivers crash when the process exits, which does no harm.
-      else if (error?.signal && adaptersIn(log).length === 0) resolve({ log, failure: `crashed with ${error.signal}` });
+      // Some drivers crash when the process exits, which does no harm. SIGINT comes from the user's terminal.
+      else if (error?.signal && error.signal !== 'SIGINT' && adaptersIn(log).length === 0)
+        resolve({ log, failure: `crashed with ${error.signal}` });
       else resolve({ log });
     });
   });

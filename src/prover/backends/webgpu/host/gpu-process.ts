@@ -14,7 +14,7 @@ const handlers: CallHandlers<GpuCalls> = {
   ...shaderCalls(options),
 };
 
-// Ignore SIGINT and SIGTERM, which may be sent to the whole process group. The parent may still need the GPU while it
+// Ignore SIGINT and SIGTERM, which a service manager may send to all processes. The parent may still need the GPU while it
 // shuts down, and stops this process afterwards.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => undefined);
 

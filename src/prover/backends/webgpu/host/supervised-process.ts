@@ -69,6 +69,8 @@ export class SupervisedProcess {
       // With fewer threads than lanes, each process could wait on a different lane.
       env: { ...process.env, UV_THREADPOOL_SIZE: '4' },
       serialization: 'advanced',
+      // A terminal's Ctrl-C would otherwise end the child before it can ignore the signal, which would look like a crash.
+      detached: true,
     });
     this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => this.#stderr.write(text));
     // There are no sockets if the process could not be started.
