@@ -103,10 +103,13 @@ describe('proofs from the GPU', () => {
     onEachGpuAdapter(
       `snarkjs accepts a Merkle batch and sha256 in the ${form} form, and with fixed blinding they equal the CPU's`,
       async (run) => {
+        // `sha256` gets no room for multiples, which a software adapter would compute for many minutes.
         const cases = [merkle[0] as Case, sha256];
-        // This leaves `sha256` no room for multiples, which a software adapter would compute for many minutes.
-        const request: Request = { form, memoryBytesMax: 2 ** 25, keys: cases.map(({ request }) => request) };
-        await check(cases, await run<KeyResult[]>(BODY, request));
+        const keys = cases.map(({ name, request }) => ({
+          ...request,
+          memoryBytesMax: name === 'sha256' ? 1 : 2 ** 26,
+        }));
+        await check(cases, await run<KeyResult[]>(BODY, { form, keys } satisfies Request));
       },
       { timeoutMs: 3_600_000 },
     );
@@ -115,11 +118,8 @@ describe('proofs from the GPU', () => {
   onEachGpuAdapter(
     'a batch that needs several rounds and passes gives the same proofs',
     async (run) => {
-      const request: Request = {
-        form: 'interpreted',
-        memoryBytesMax: 2 ** 22,
-        keys: merkle.map(({ request }) => request),
-      };
+      const keys = merkle.map(({ request }) => ({ ...request, memoryBytesMax: 2 ** 22 }));
+      const request: Request = { form: 'interpreted', keys };
       await check(merkle, await run<KeyResult[]>(BODY, request));
     },
     { tooSlow: ['swiftshader'] },

@@ -1,6 +1,6 @@
 /**
  * Runs in the child process of an `onEachGpuAdapter` test. Loads proving keys one after another, and computes the MSMs
- * of a batch of witnesses with each, twice, in overlapping calls.
+ * of a batch of witnesses with each, in overlapping calls.
  */
 import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
 import { ResidentKeys } from '../../../../src/prover/backends/webgpu/groth16/resident-keys.ts';
@@ -10,13 +10,13 @@ import { openZkey } from '../../../../src/prover/formats/index.ts';
 export interface KeyRequest {
   readonly zkey: Uint8Array;
   readonly witnesses: Uint8Array;
+  readonly memoryBytesMax?: number;
   /** The chains of each call. */
   readonly calls: readonly (readonly number[])[];
 }
 
 export interface Request {
   readonly form: FormName;
-  readonly memoryBytesMax?: number;
   readonly keys: readonly KeyRequest[];
 }
 
@@ -28,15 +28,15 @@ export interface KeyResult {
   readonly dirty: number;
 }
 
-export default async ({ form, memoryBytesMax, keys }: Request): Promise<KeyResult[]> => {
+export default async ({ form, keys }: Request): Promise<KeyResult[]> => {
   const gpu = await openDawn();
-  const resident = new ResidentKeys(gpu, FORMS[form], memoryBytesMax);
   const create = gpu.buffer.bind(gpu);
   const results: KeyResult[] = [];
-  const kept = new Set<GPUBuffer>();
-  for (const [i, { zkey, witnesses, calls }] of keys.entries()) {
+  for (const { zkey, witnesses, calls, memoryBytesMax } of keys) {
+    const resident = new ResidentKeys(gpu, FORMS[form], memoryBytesMax);
+    const kept = new Set<GPUBuffer>();
     gpu.buffer = create;
-    await resident.load(`key ${i}`, openZkey(zkey));
+    await resident.load('key', openZkey(zkey));
     const buffer = gpu.buffer(witnesses);
     gpu.buffer = (content) => {
       const created = create(content);
@@ -49,7 +49,7 @@ export default async ({ form, memoryBytesMax, keys }: Request): Promise<KeyResul
       return created;
     };
     const reads = [];
-    for (const chains of calls) reads.push(await resident.submit(`key ${i}`, { buffer, chains }));
+    for (const chains of calls) reads.push(await resident.submit('key', { buffer, chains }));
     const msms = await Promise.all(reads.map((read) => read?.() ?? Promise.reject(new Error('the key was evicted'))));
     let dirty = 0;
     for (const each of kept) if (each.size > 0 && (await gpu.read(each)).some((byte) => byte !== 0)) dirty += 1;
