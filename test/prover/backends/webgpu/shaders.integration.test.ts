@@ -52,7 +52,10 @@ describe('shaders', () => {
 
   it('a WGSL compilation error includes its line number', async () => {
     const wrong = written('@compute @workgroup_size(1) fn main() { let x: u32 = 1.5; }');
-    await assert.rejects(gpu.kernel(wrong), /shader compilation failed at line \d+: /);
+    await assert.rejects(
+      gpu.operation(() => gpu.kernel(wrong)),
+      /cannot compile the shader written .*shader compilation failed at line \d+: /,
+    );
   });
 
   it('lintShader reports a var without an initialiser', () => {

@@ -154,14 +154,12 @@ export class Gpu {
     } catch (error) {
       // If one of several shaders has failed, the others are still being compiled.
       await this.#lastCompilation;
-      const cause = await this.#checkErrors().then(
-        () => error,
-        (reported: unknown) => reported,
-      );
+      // A lack of memory also makes the work fail in other ways.
+      const reported = await this.#checkErrors().catch((reason: unknown) => reason);
       cleanUp?.();
       for (const buffer of created) buffer.destroy();
       await this.#checkErrors().catch(() => undefined);
-      throw error instanceof GpuMemoryError ? error : cause;
+      throw reported instanceof GpuMemoryError ? reported : error;
     } finally {
       this.#created = outer;
     }
