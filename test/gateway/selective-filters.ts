@@ -14,7 +14,8 @@ const ROWS_MAX = 250;
 
 /** Checks filters that match 10 of `count` tasks, by PostgreSQL's counts of the rows and index entries that it reads. */
 export async function checkSelectiveFilters(t: TestContext, count: number): Promise<void> {
-  const { gateway, connectionString } = await testGateway();
+  // The entries of an earlier test's tasks would be counted for as long as any transaction on the server might see them.
+  const { gateway, connectionString } = await testGateway({}, { isNew: true });
   const pg = await new Pg({ connectionString }).connect();
   t.after(() => pg.end().then(() => gateway.close()));
   const client = createClient({ url: gateway.url });

@@ -144,10 +144,13 @@ let postgres: Promise<TestPostgres> | undefined;
 const unusedDatabases: string[] = [];
 after(async () => await (await postgres)?.stop());
 
-/** Like `gatewayOn`, with a database that has no tasks and that no other open gateway uses. */
-export async function testGateway(options: Partial<GatewayOptions> = {}): Promise<TestGateway> {
+/**
+ * Like `gatewayOn`, with a database that has no tasks and that no other open gateway uses. Unless `isNew` is set, its indexes
+ * can still have the entries of deleted tasks.
+ */
+export async function testGateway(options: Partial<GatewayOptions> = {}, { isNew = false } = {}): Promise<TestGateway> {
   postgres ??= startTestPostgres();
-  const connectionString = unusedDatabases.pop() ?? (await (await postgres).createDatabase());
+  const connectionString = (isNew ? undefined : unusedDatabases.pop()) ?? (await (await postgres).createDatabase());
   const deleteTasks = async () => void (await execute(connectionString, 'DELETE FROM batches; DELETE FROM tasks'));
   await deleteTasks();
   const store = await openTestStore({ connectionString });
