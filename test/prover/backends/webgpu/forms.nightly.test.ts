@@ -116,9 +116,10 @@ describe('proofs from the GPU', () => {
   }
 
   onEachGpuAdapter(
-    'a batch that needs several rounds and passes gives the same proofs',
+    'a batch that needs several rounds gives the same proofs',
     async (run) => {
-      const keys = merkle.map(({ request }) => ({ ...request, memoryBytesMax: 2 ** 22 }));
+      // A round then holds four of the five proofs. With less memory it would hold one, and have no differences.
+      const keys = merkle.map(({ request }) => ({ ...request, memoryBytesMax: 2 ** 24 }));
       const request: Request = { form: 'interpreted', keys };
       await check(merkle, await run<KeyResult[]>(BODY, request));
     },
