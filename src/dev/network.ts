@@ -32,7 +32,7 @@ import { storedKind } from './postgres/layout.ts';
  */
 const CLOSE_LIMITS = { 'worker.drain_timeout': 1_000, flushMs: 1_000 };
 
-const CAPACITY_MS_MAX = 10_000;
+const PUBLICATION_MS_MAX = 10_000;
 /** The files and sockets of the embedded database, which runs in this process. */
 const DATABASE_FILES = 160;
 
@@ -93,11 +93,15 @@ async function withFreePorts<T>(config: Config, launch: (config: Config) => Prom
   }
 }
 
-/** Waits until the gateway's diagnosis knows of the worker. The wait is limited, because a drained worker never appears there. */
-async function untilCapacityIsPublished(store: Store, signal: AbortSignal | undefined): Promise<void> {
-  const deadlineMs = performance.now() + CAPACITY_MS_MAX;
+/**
+ * Waits until the gateway's diagnosis knows of the leader and of the worker, which the leader publishes separately and in
+ * any order. The wait is limited, because a drained worker never appears there.
+ */
+async function untilPublished(store: Store, signal: AbortSignal | undefined): Promise<void> {
+  const deadlineMs = performance.now() + PUBLICATION_MS_MAX;
   while (performance.now() < deadlineMs && !signal?.aborted) {
-    if ((await store.monitoring.healthFacts(false, true)).capacity.length > 0) return;
+    const { hasLeader, capacity } = await store.monitoring.healthFacts(false, true);
+    if (hasLeader && capacity.length > 0) return;
     await sleep(10);
   }
 }
@@ -181,7 +185,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     );
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
-    await untilCapacityIsPublished(store, signal);
+    await untilPublished(store, signal);
     // Wait with the key until the coordinator has claimed the database. The next start refuses an unclaimed database with a key.
     const apiKey = await ensureOwnKey(dataDir, store, config);
     const gatewayUrl = gateway.addresses.http as string;
