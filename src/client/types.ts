@@ -15,6 +15,7 @@ import type {
   BatchResult,
   CancelledTask,
   ChangeEntriesBody,
+  ChangePreview,
   Circuit,
   CircuitPreload,
   ClusterStatus,
@@ -567,9 +568,17 @@ export interface ClientOptions {
 
 /**
  * The options of every change. It rejects with `tree_version_conflict` unless `expected_version` and `expected_root` hold
- * before it, and with `tree_root_mismatch` unless `resulting_root` holds after it.
+ * before it, and with `tree_root_mismatch` unless `resulting_root` holds after it. It rejects with
+ * `change_restores_members` if it would bring back a leaf or a key that has left the tree, unless `restore_members` is set,
+ * and with `change_reuses_positions` if it would append a member at an index that held another, unless `reuse_positions` is
+ * set. The `details` of both errors have the counts `returning_members` and `reused_positions`.
  */
 export type ChangeOptions = WriteOptions & Omit<UpdateLeavesBody, 'updates' | 'remove' | 'report_replaced'>;
+
+/** Up to 32,768 leaves, which count as appended if the first has the index `start`, or up to 4096 entries. */
+export type PreviewedChange =
+  | { readonly leaves: readonly FieldElement[]; readonly start?: number | undefined }
+  | Required<Pick<ChangeEntriesBody, 'set'>>;
 
 export type UpdateOptions = ChangeOptions & Pick<UpdateLeavesBody, 'report_replaced'>;
 
@@ -613,11 +622,13 @@ export interface SyncChanges {
   /** Members that get another index. Always 0 for a sparse tree and with `keepPositions`. */
   readonly moved: number;
   readonly removed: number;
-  /**
-   * Whether an added or changed row could be a member that was removed. This is so if a tree of leaves has removed
-   * positions, or had more leaves in one of its last 100 versions. In a sparse tree, it is so if the row's key was deleted or
-   * replaced, or if the versions cannot rule that out.
-   */
+  /** Leaves or keys that have left the tree and would return, and keys that would get a value back. 0 for a stream, and without the `leaves` scope. */
+  readonly returning_members: number;
+  /** Indices beyond the tree's size that held a member, and would get another. 0 for a stream, and without the `leaves` scope. */
+  readonly reused_positions: number;
+  /** Whether the source adds members to a tree whose `departures` are `unknown`, so that more could return than are counted. */
+  readonly unknown_departures: boolean;
+  /** Whether the changes need consent, because of `returning_members`, `reused_positions` or `unknown_departures`. */
   readonly may_restore: boolean;
   /**
    * The places of up to five rows of each kind, as text: the index of a leaf (in the old tree, if it is removed), or the
@@ -646,18 +657,26 @@ export interface ImportOptions extends CallOptions {
   readonly sync?: boolean | undefined;
   /**
    * With `sync`: a leaf that is in the source and in the tree keeps its index, a leaf that is only in the tree is removed,
-   * and the others are appended in the source's order. Rows with the zero value are ignored. No index is used twice, so the
-   * call rejects with `tree_full` once all have been used.
+   * and the others are appended in the source's order. Rows with the zero value are ignored. A cleared index is not filled, so
+   * the call rejects with `tree_full` once all have been used.
    */
   readonly keepPositions?: boolean | undefined;
   /** With `sync`: give the tree the source's order, even if members get another index, and with it perhaps another nullifier. */
   readonly moveMembers?: boolean | undefined;
   /**
-   * Called before a sync changes, moves or removes any row, and before a sync or an import that could restore a
-   * removed member (`may_restore`). If it returns false, the call rejects with `cancelled` and changes nothing. Without
-   * this option, the call proceeds, unless it could restore a member; it then rejects with `invalid_request`.
+   * Called at most once, before the first change: if a sync changes, moves or removes any row, or if a sync or an import needs
+   * consent (`may_restore`) that the options do not give. If it returns true, the call gives that consent. Otherwise, it
+   * rejects with `cancelled` and changes nothing. Without this option, the call proceeds, unless it lacks consent; it then
+   * rejects with `invalid_request`.
    */
   readonly confirm?: ((changes: SyncChanges) => boolean | Promise<boolean>) | undefined;
+  /**
+   * Allow members that have left the tree to return. For a stream, or without the `leaves` scope, `confirm` cannot be asked
+   * about them, and only this option prevents the rejection with `change_restores_members`.
+   */
+  readonly restore_members?: boolean | undefined;
+  /** Allow appends at indices that held other members. Like `restore_members`, it prevents `change_reuses_positions`. */
+  readonly reuse_positions?: boolean | undefined;
   /**
    * Declares that the leaves are hashes of rows of this many values, 1 to 16. A tree with a `row_length` accepts new members
    * only with this option, or from a `LeafFile` with `hashColumns`.
@@ -714,7 +733,10 @@ export interface ImportResult {
 
 export interface EntryImportOptions
   extends CallOptions,
-    Pick<ImportOptions, 'mustCreate' | 'sync' | 'confirm' | 'merge' | 'onCompare' | 'onProgress'> {
+    Pick<
+      ImportOptions,
+      'mustCreate' | 'sync' | 'confirm' | 'restore_members' | 'reuse_positions' | 'merge' | 'onCompare' | 'onProgress'
+    > {
   /** @internal */
   readonly wording?: Wording;
   /** The root that the tree must have after the import. The gateway checks it at the last change. */
@@ -759,8 +781,14 @@ export interface TreeClient {
   setTreeCircuits(tree: string, circuitVersions: readonly string[] | null, options?: CallOptions): Promise<Tree>;
   /** Lists one page of the caller's trees. */
   trees(options?: PageQuery & CallOptions): Promise<TreePage>;
-  /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
-  deleteTree(tree: string, options?: CallOptions & Pick<ChangeOptions, 'expected_version'>): Promise<void>;
+  /**
+   * Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks, and with
+   * `tree_has_tags` if it has a tag, unless `options.delete_tagged` is set.
+   */
+  deleteTree(
+    tree: string,
+    options?: CallOptions & Pick<ChangeOptions, 'expected_version'> & { readonly delete_tagged?: boolean | undefined },
+  ): Promise<void>;
   /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. Rejects with `invalid_leaf`, `duplicate_leaf` or `tree_full`. */
   appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
   /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. Rejects with `duplicate_leaf`. */
@@ -790,23 +818,25 @@ export interface TreeClient {
   /**
    * Inserts or replaces the entries of `set` and deletes the keys of `delete`: up to 4096 keys in all, or none to change only
    * `options.cursor`. Rejects with `invalid_entry` if a key occurs twice, and with `key_collision` if two keys of the
-   * tree would have the same low `depth - 1` bits.
+   * tree would have the same low `depth - 1` bits. With `options.protect_values`, giving a key a value that it has lost also
+   * requires `options.restore_members`.
    */
   changeEntries(
     tree: string,
     changes: Pick<ChangeEntriesBody, 'set' | 'delete'>,
-    options?: ChangeOptions,
+    options?: ChangeOptions & Pick<ChangeEntriesBody, 'protect_values'>,
   ): Promise<Tree>;
   /**
    * Creates a version with the leaves, size, root and, unless `options.cursor` is given, cursor of the retained version
    * `to`. Rejects with `tree_version_not_found`, or with `invalid_request` for a tree with `prove_transitions`. Without
    * `options.restore_members`, rejects with `rollback_restores_members` if it would bring back a member or change an entry.
    */
-  rollbackTree(
-    tree: string,
-    to: number | { readonly tag: string },
-    options?: ChangeOptions & { readonly restore_members?: boolean | undefined },
-  ): Promise<Tree>;
+  rollbackTree(tree: string, to: number | { readonly tag: string }, options?: ChangeOptions): Promise<Tree>;
+  /**
+   * Counts the members that would return and the indices that would be used again, compared with the last complete version.
+   * Entries are counted as with `protect_values`. Changes nothing, and requires the `leaves` scope.
+   */
+  previewChange(tree: string, change: PreviewedChange, options?: CallOptions): Promise<ChangePreview>;
   /**
    * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
    * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them
@@ -834,7 +864,7 @@ export interface TreeClient {
    * Sets up to 2^22 entries of a sparse tree, as a series of changes with the retries of `importLeaves`. If the tree has
    * other keys or values, the call rejects with `tree_version_conflict`, unless `options.sync` or `options.merge` is set.
    * An unfinished import is hidden, resumed and abandoned as in `importLeaves`, and `tree` can describe a new tree in the
-   * same way. Setting a key that was deleted or replaced requires `options.confirm`.
+   * same way. Setting a deleted key, or a value that was replaced, requires `options.confirm` or `options.restore_members`.
    *
    * The source, such as an array or an `EntryFile` of `zkraft/prover`, is sorted in memory and validated before the first
    * change. Rejects with `invalid_entry` (also for a key with two values), `key_collision`, `tree_full`,

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Client, createClient } from '../../src/client/node.ts';
@@ -325,6 +326,68 @@ describe('the members of a stored tree', () => {
     assert.equal(await contentsOf('undone'), '1,0');
     await run('trees rollback undone --to-version 1 --yes');
     assert.equal(await contentsOf('undone'), '1,2');
+  });
+
+  it('a change restores a member or reuses an index only with --yes', async () => {
+    await create('back', [1, SECRET, 3, 4]);
+    await run(`trees remove back --leaf ${SECRET}`);
+    await run('trees truncate back --count 2');
+    await client.importEntries({ name: 'back-keys' }, [{ key: 1n }]);
+    await run('trees remove back-keys --key 1');
+    for (const [code, command, counts] of [
+      ['change_restores_members', 'append back --leaf 4', /1 removed.*1 used index/],
+      ['change_reuses_positions', 'append back --leaf 5', /1 used index/],
+      ['change_restores_members', `update back --index 1 --leaf ${SECRET}`, /1 removed/],
+      ['change_restores_members', 'update back-keys --key 1', /1 removed/],
+    ] as const) {
+      const message = await refusal(code, `trees ${command}`, { key: keys.writer });
+      assert.match(message, counts);
+      assert.match(message, /--yes/);
+      await run(`trees ${command} --yes`, { key: keys.writer });
+    }
+    assert.equal(await contentsOf('back'), `1,${SECRET},4,5`);
+  });
+
+  it('a tree with a tag is deleted only with --yes', async () => {
+    await create('published', [1]);
+    await run('trees tag published live');
+    assert.match(await refusal('tree_has_tags', 'trees rm published'), /--yes/);
+    await run('trees rm published --yes');
+    await assert.rejects(client.getTree('published'), { code: 'tree_not_found' });
+  });
+
+  it('at a terminal, a command asks once, and the answer covers only the version that it was about', async () => {
+    /** Types each answer after its prompt. A function first does something else. */
+    async function typing(command: string, ...answers: (string | (() => Promise<string>))[]) {
+      const stdin = Object.assign(new PassThrough(), { isTTY: true });
+      stdin.on('newListener', async (event) => {
+        const answer = event === 'readable' ? (answers.shift() ?? 'no') : undefined;
+        if (answer !== undefined) stdin.write(`${typeof answer === 'string' ? answer : await answer()}\n`);
+      });
+      const { code, stderr } = await callCli(
+        command.split(' '),
+        { ZKRAFT_URL: gateway.url, ZKRAFT_API_KEY: keys.full },
+        dir,
+        stdin,
+      );
+      assert.equal(answers.length, 0, stderr);
+      return code === 0 ? 'done' : /\[(\w+)\]\n$/.exec(stderr)?.[1];
+    }
+    await create('asked', [1, 2, 3]);
+    await client.truncateTree('asked', 2);
+    assert.equal(await typing('trees append asked --leaf 3', 'no'), 'cancelled');
+    const interfering = () => client.updateLeaves('asked', [], { cursor: 'other' }).then(() => 'yes');
+    assert.equal(await typing('trees append asked --leaf 3', interfering), 'tree_version_conflict');
+    assert.equal(await typing('trees append asked', '3', 'yes'), 'done');
+    assert.equal(await typing(`trees import asked --start 2 --leaves ${file('asked.txt', '4\n2')}`, 'yes'), 'done');
+    assert.equal(await contentsOf('asked'), '1,3,4,2');
+    await client.tagTree('asked', 'live');
+    await client.removeLeaves('asked', [0]);
+    assert.equal(await typing('trees rollback asked --tag live', 'yes'), 'done');
+    assert.equal(await typing('trees rm asked', 'no'), 'cancelled');
+    assert.equal(await contentsOf('asked'), '1,3,4,2');
+    assert.equal(await typing('trees rm asked', 'yes'), 'done');
+    await assert.rejects(client.getTree('asked'), { code: 'tree_not_found' });
   });
 
   it('a batch names the removed indices, or skips them in the selected version', async () => {

@@ -64,11 +64,11 @@ async function interrupt(changes: number, run: (via: Client, signal: AbortSignal
     message: /resume it, or abandon it with zkraft trees rollback/,
   });
 }
-const call = (command: string) =>
-  callCli(command.split(' '), { ZKRAFT_URL: gateway.url, ZKRAFT_API_KEY: apiKeys.full }, dir);
+const call = (command: string, apiKey = apiKeys.full) =>
+  callCli(command.split(' '), { ZKRAFT_URL: gateway.url, ZKRAFT_API_KEY: apiKey }, dir);
 /** Returns the commands that a failed command recommends. */
-async function recommended(command: string): Promise<string[]> {
-  const { code, stderr } = await call(command);
+async function recommended(command: string, apiKey?: string): Promise<string[]> {
+  const { code, stderr } = await call(command, apiKey);
   assert.equal(code, 2, stderr);
   return [...stderr.matchAll(/^ {2}zkraft (.*)$/gm)].map((match) => match[1] as string);
 }
@@ -104,7 +104,7 @@ describe('a sync that keeps positions', () => {
     assert.equal(await contentsOf(id), [0n, ...range(4099, 2), 5001n, 6000n].join());
   });
 
-  it('asks before it appends to a tree with removed positions, and uses no index twice', async () => {
+  it('asks before it appends a removed member, and fills no cleared index', async () => {
     const { tree_id: id } = (await client.importLeaves({ depth: 2 }, range(3))).tree;
     await client.removeLeaves(id, [1]);
     const asked: SyncChanges[] = [];
@@ -121,15 +121,6 @@ describe('a sync that keeps positions', () => {
     );
     await assert.rejects(client.importLeaves(id, range(3), { ...KEEPING, confirm: undefined }), { field: 'confirm' });
     assert.equal(await contentsOf(id), '1,0,3');
-  });
-
-  it('asks before an old file extends a shortened tree, with or without a sync', async () => {
-    const id = await create(range(3));
-    await client.importLeaves(id, range(2), { sync: true });
-    for (const sync of [true, false])
-      await assert.rejects(client.importLeaves(id, range(3), { sync }), { field: 'confirm' });
-    assert.equal((await client.importLeaves(id, range(3), { confirm: () => true })).tree.size, 3);
-    assert.equal((await client.importLeaves(id, range(4))).tree.size, 4);
   });
 
   it('changes nothing if the rows have other columns', async () => {
@@ -309,6 +300,187 @@ describe('an import of several versions', () => {
   });
 });
 
+describe('the consent of an import or a sync', () => {
+  const BOTH = { restore_members: true, reuse_positions: true };
+  /** Returns a tree with the leaves 1 and 2, from which a rollback has dropped 3 and 4. */
+  async function shortened(): Promise<string> {
+    const id = await create(range(2));
+    await client.appendLeaves(id, [3n, 4n]);
+    await client.rollbackTree(id, 1);
+    return id;
+  }
+  /** Returns a client, and the URL and the body of each of its requests other than GET. */
+  function recording(respond: (url: string, body: string) => Response | undefined = () => undefined) {
+    const sent: string[] = [];
+    const via = createClient({
+      url: gateway.url,
+      apiKey: apiKeys.full,
+      async fetch(url, init) {
+        if (init?.method !== 'GET') sent.push(`${url} ${init?.body}`);
+        return respond(String(url), String(init?.body)) ?? (await fetch(url, init));
+      },
+    });
+    return { via, sent };
+  }
+
+  it('is asked once with the counts, and only what was asked is sent [mutant:import-consents-unasked]', async () => {
+    for (const mode of [{}, { start: 2 }, { merge: true }, { sync: true }, { sync: true, keepPositions: true }]) {
+      for (const [added, members, indices] of [
+        [[3n, 4n, 5n], 2, 0],
+        [[7n, 8n, 9n], 0, 2],
+        [[3n, 7n, 8n], 1, 1],
+      ] as const) {
+        const id = await shortened();
+        const rows = [...('start' in mode ? [] : range(2)), ...added];
+        const options = { ...mode, appendLeavesMax: 1 };
+        const details = { returning_members: members, reused_positions: indices };
+        await assert.rejects(client.importLeaves(id, rows, options), { field: 'confirm', details });
+        await assert.rejects(client.importLeaves(id, rows, { ...options, confirm: () => false }), {
+          code: 'cancelled',
+        });
+        assert.equal((await client.getTree(id)).version, 3);
+        const asked: SyncChanges[] = [];
+        const { via, sent } = recording();
+        await via.importLeaves(id, rows, { ...options, confirm: (changes) => asked.push(changes) > 0 });
+        assert.deepEqual(
+          asked.map((changes) => [changes.returning_members, changes.reused_positions, changes.may_restore]),
+          [[members, indices, true]],
+        );
+        assert.deepEqual(
+          Object.keys(BOTH).map((field) => sent.join().includes(field)),
+          [members > 0, indices > 0],
+        );
+      }
+    }
+  });
+
+  it('is not needed for new members of a tree that has lost others', async () => {
+    const id = await create(range(3));
+    await client.removeLeaves(id, [0]);
+    await client.importLeaves(id, [4n], { start: 3 });
+    await blind().importLeaves(id, [5n].values(), { start: 4 });
+    const { sync } = await client.importLeaves(id, range(5, 2), { ...KEEPING, confirm: () => false });
+    assert.deepEqual([sync?.may_restore, await contentsOf(id)], [false, '0,2,3,4,5,6']);
+  });
+
+  it('covers a replaced member that a sync would write at a stored index', async () => {
+    const id = await create(range(2));
+    await client.updateLeaves(id, [{ leaf_index: 1, leaf: 7n }]);
+    await assert.rejects(client.importLeaves(id, range(2), { sync: true }), { field: 'confirm' });
+    const { sync } = await client.importLeaves(id, range(2), { sync: true, restore_members: true });
+    assert.deepEqual([sync?.returning_members, await contentsOf(id)], [1, '1,2']);
+  });
+
+  it('is asked again by a run that resumes, and a refusal leaves the unfinished import alone', async () => {
+    for (const sync of [false, true]) {
+      const id = await shortened();
+      const options = { sync, appendLeavesMax: 3 };
+      await interrupt(1, (via, signal) => via.importLeaves(id, range(9), { ...options, ...BOTH, signal }));
+      const details = { returning_members: 2, reused_positions: 0 };
+      await assert.rejects(client.importLeaves(id, range(9), options), { field: 'confirm', details });
+      assert.equal((await client.getTree(id)).sync_base, 3);
+      await client.importLeaves(id, range(9), { ...options, confirm: () => true });
+      assert.deepEqual([(await client.getTree(id)).sync_base, await contentsOf(id)], [undefined, range(9).join()]);
+    }
+  });
+
+  it('does not cover a member that leaves after the question', async () => {
+    const id = await shortened();
+    const confirm = () => client.removeLeaves(id, [0]).then(() => true);
+    await assert.rejects(client.importLeaves(id, [3n, 4n, 1n], { start: 2, confirm }), {
+      code: 'tree_version_conflict',
+    });
+    assert.equal(await contentsOf(id), '0,2');
+  });
+
+  it('must be in the options for a stream or without the leaves scope, or the import rolls back', async () => {
+    const rows = [0n, 0n, 5n, 3n];
+    const options = { start: 2, appendLeavesMax: 1, confirm: () => true };
+    for (const [via, source] of [
+      [client, () => rows.values()],
+      [blind(), () => rows],
+    ] as const) {
+      const id = await shortened();
+      await assert.rejects(via.importLeaves(id, source(), options), {
+        code: 'change_restores_members',
+        remedy: /restore_members and reuse_positions/,
+      });
+      assert.deepEqual([(await client.getTree(id)).sync_base, await contentsOf(id)], [undefined, '1,2']);
+      await via.importLeaves(id, source(), { ...options, ...BOTH });
+      assert.equal(await contentsOf(id), '1,2,0,0,5,3');
+    }
+    const id = await shortened();
+    const [confirmed] = await recommended(
+      `trees import ${id} --leaves ${file('back.txt', '7\n3\n')} --start 2 --append-size 1`,
+      apiKeys.blind,
+    );
+    succeeded(await call(confirmed as string, apiKeys.blind));
+    assert.equal(await contentsOf(id), '1,2,7,3');
+  });
+
+  it('is given by the command that a refusal prints, with the same start', async () => {
+    const id = await shortened();
+    const [confirmed] = await recommended(`trees import ${id} --leaves ${file('again.txt', '3\n')} --start=2`);
+    succeeded(await call(confirmed as string));
+    assert.equal(await contentsOf(id), '1,2,3');
+  });
+
+  it('to reuse indices is implied only for the appends that stand for updates', async () => {
+    const id = await create(range(4200));
+    const { via, sent } = recording();
+    await via.importLeaves(id, range(4300, 2), { sync: true, moveMembers: true });
+    const appends = sent.filter((request) => request.includes('"leaves"'));
+    assert.deepEqual(
+      appends.map((request) => request.includes('reuse_positions')),
+      [true, false],
+    );
+    assert.equal(await contentsOf(id), range(4300, 2).join());
+  });
+
+  it('costs no preview if no member has left, and a preview is halved until a proxy accepts it', async () => {
+    const fresh = recording();
+    const id = await create(range(2));
+    await fresh.via.importLeaves(id, range(40));
+    assert.equal(fresh.sent.length, 1);
+    await client.truncateTree(id, 38);
+    const { via } = recording((_, body) => (body.length > 100 ? new Response('', { status: 413 }) : undefined));
+    await assert.rejects(via.importLeaves(id, range(41).with(20, 99n)), {
+      details: { returning_members: 37, reused_positions: 1 },
+    });
+  });
+
+  it('is needed for every new member of a tree whose departures are unknown, with any scope and source', async () => {
+    const unknowing = (apiKey: string) =>
+      createClient({
+        url: gateway.url,
+        apiKey,
+        async fetch(url, init) {
+          const response = await fetch(url, init);
+          const text = (await response.text()).replace('"departures":"none"', '"departures":"unknown"');
+          return new Response(text, { status: response.status, headers: response.headers });
+        },
+      });
+    const [full, limited] = [unknowing(apiKeys.full), unknowing(apiKeys.blind)];
+    const [id, sparse] = [await create(range(2)), await createSparse(keys(2))];
+    await full.importLeaves(id, range(2));
+    await full.importLeaves(id, [2n, 1n], { sync: true, moveMembers: true });
+    await full.importEntries(sparse, keys(2));
+    for (const refused of [
+      () => full.importLeaves(id, [2n, 1n, 3n]),
+      () => full.importLeaves(id, [2n, 3n], { sync: true }),
+      () => full.importLeaves(id, [3n].values(), { start: 2 }),
+      () => limited.importLeaves(id, [3n], { start: 2 }),
+      () => full.importEntries(sparse, keys(3)),
+      () => limited.importEntries(sparse, keys(1, 3), { merge: true }),
+    ]) {
+      await assert.rejects(refused, { field: 'confirm', message: /before an upgrade/ });
+    }
+    await limited.importLeaves(id, [3n].values(), { start: 2, confirm: (changes) => changes.unknown_departures });
+    await full.importLeaves(id, [4n], { start: 3, restore_members: true });
+    assert.equal(await contentsOf(id), '2,1,3,4');
+  });
+});
+
 describe('the rules of an import', () => {
   it('leaves for a tree of rows must be declared with its row length', async () => {
     const id = await create([1n], { rowLength: 2 });
@@ -325,6 +497,14 @@ describe('the rules of an import', () => {
     file('hashes.txt', '1\n2\n');
     succeeded(await call(`trees import ${id} --leaves hashes.txt --row-length 2`));
     assert.equal((await client.importLeaves(id, [7n], { sync: true, rowLength: 3 })).tree.row_length, 3);
+    for (const [rowLength, rows] of [
+      [3, []],
+      [4, [8n]],
+      [5, [9n]],
+    ] as const) {
+      const { tree } = await client.importLeaves(emptied, rows, { sync: true, rowLength });
+      assert.deepEqual([tree.row_length, tree.sync_base], [rowLength, undefined]);
+    }
   });
 
   it('an array or an iterable with a wrong checksum is refused', async () => {
@@ -362,9 +542,11 @@ describe('the rules of an import', () => {
       await assert.rejects(client.importEntries(id, entries, { ...mode, confirm: () => false }), { code: 'cancelled' });
     }
     await client.importEntries(id, [{ key: 1n }, { key: 4n }], { merge: true });
-    await assert.rejects(blind().importEntries(id, [{ key: 5n }], { merge: true }), { field: 'confirm' });
+    await blind().importEntries(id, [{ key: 5n }], { merge: true });
     while (await fixture.store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
-    await assert.rejects(client.importEntries(id, [{ key: 5n }], { merge: true }), { field: 'confirm' });
+    await client.importEntries(id, [{ key: 6n }], { merge: true });
+    for (const key of [2n, 3n])
+      await assert.rejects(blind().importEntries(id, [{ key }], { merge: true }), { code: 'change_restores_members' });
     file('keys.txt', '2\n');
     const [confirmed] = await recommended(`trees import ${id} --entries keys.txt --merge`);
     succeeded(await call(confirmed as string));

@@ -1,7 +1,7 @@
 /** Clients whose changes a test can delay, repeat or interrupt. */
 import { type Client, createClient } from '../../src/client/node.ts';
 
-/** Returns a client that passes all requests except GET to `intercept`. `count` numbers those requests from 1. */
+/** Returns a client that passes all changes to `intercept`. `count` numbers them from 1. */
 export function interceptingClient(
   url: string,
   intercept: (send: () => Promise<Response>, count: number) => Promise<Response>,
@@ -12,7 +12,10 @@ export function interceptingClient(
     url,
     apiKey,
     retry: { initialMs: 1, capMs: 1 },
-    fetch: (to, init) => (init?.method === 'GET' ? fetch(to, init) : intercept(() => fetch(to, init), ++count)),
+    fetch: (to, init) =>
+      init?.method === 'GET' || String(to).endsWith('/preview')
+        ? fetch(to, init)
+        : intercept(() => fetch(to, init), ++count),
   });
 }
 

@@ -253,13 +253,44 @@ const confirmRestoring: Step = async (tab, client) => {
   await tab.click('Add entries');
   await tab.drop('Drop or choose a file of entries', 'old.txt', '1\n2\n');
   await tab.click('Add entries');
-  await seeError(tab, /could bring back entries.*line 2/);
+  await seeError(tab, /bring back 1 removed.*line 2/);
   await tab.inspect('restoring-entries');
   assert.equal((await client.getTree('denied')).size, 1);
-  await tab.page.getByLabel('Set these entries').check();
+  await tab.page.getByLabel('Import these entries anyway').check();
   await tab.click('Add entries');
   await dialogClosed(tab);
   assert.equal((await client.getTree('denied')).size, 2);
+};
+
+const confirmWithoutPreview: Step = async (tab, client) => {
+  await client.importLeaves({ name: 'shortened', depth: DEPTH }, range(3));
+  await client.truncateTree('shortened', 2);
+  await tab.visit('/trees/shortened');
+  const json = { success: false, code: 'forbidden', error: 'the API key lacks the leaves scope' };
+  await tab.page.route(/\/preview$/, (route) => route.fulfill({ status: 403, json }));
+  await tab.click('Add leaves');
+  await tab.drop('Drop or choose a file of leaves', 'new.txt', '7\n2\n');
+  await tab.click('Add leaves');
+  await seeError(tab, /bring back 1 removed.*2 used indices/);
+  assert.equal((await client.getTree('shortened')).size, 1);
+  await tab.page.getByLabel('Import these leaves anyway').check();
+  await tab.click('Add leaves');
+  await dialogClosed(tab);
+  assert.equal((await client.getTree('shortened')).size, 3);
+  await tab.page.unrouteAll();
+};
+
+const deleteTagged: Step = async (tab, client) => {
+  await client.tagTree('shortened', 'live');
+  await tab.click('Delete tree');
+  await tab.click('Delete tree');
+  await seeError(tab, /tag/);
+  await tab.inspect('delete-tagged');
+  assert.equal((await client.getTree('shortened')).size, 3);
+  await tab.page.getByLabel('Delete the tagged versions too').check();
+  await tab.click('Delete tree');
+  await dialogClosed(tab);
+  await assert.rejects(client.getTree('shortened'), { code: 'tree_not_found' });
 };
 
 const markEarlierPath: Step = async (tab, client) => {
@@ -282,6 +313,8 @@ const STEPS: Record<string, Step> = {
   'a sparse tree gets no depth that the user did not enter, and a deleted tree has no actions': keepSparseDepth,
   'a lean tree says why it has no Prove button, and a lookup that hangs marks the earlier answer': markEarlierPath,
   'an old file restores a deleted entry only after a question': confirmRestoring,
+  'an import that cannot be previewed asks after its refusal': confirmWithoutPreview,
+  'a tree with a tag is deleted only after a second question': deleteTagged,
   'an interrupted import is marked as unfinished, and its name leads to resuming it': resumeByName,
   'an interrupted addition is abandoned after a question, or resumed without an index': abandonAndResume,
 };

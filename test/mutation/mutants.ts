@@ -899,6 +899,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'import-consents-unasked',
+    description: 'A confirmed import sends a consent about which nobody was asked.',
+    edits: [
+      {
+        file: 'src/client/tree-import/confirmation.ts',
+        find: 'reuse_positions, ...needed }',
+        replace: 'reuse_positions: true, ...needed }',
+      },
+    ],
+  },
+  {
     id: 'import-replaced',
     description: 'An import succeeds although another client has replaced the leaves that it stored.',
     edits: [

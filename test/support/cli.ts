@@ -61,17 +61,18 @@ export function callCli(
   args: readonly string[],
   env: NodeJS.ProcessEnv = {},
   cwd = PACKAGE_ROOT,
-  stdin = '',
+  stdin: string | PassThrough = '',
   stdout = new PassThrough(),
 ): Promise<Finished> {
   const call = lastCall.then(async () => {
     const { main } = await import('../../src/cli/program.ts');
+    const input = typeof stdin === 'string' ? new PassThrough().end(stdin) : stdin;
     const stderr = new PassThrough();
     const output = Promise.all([text(stdout), text(stderr)]);
     using _directory = enterDirectory(cwd);
     using _variables = replaceProperties(process.env, withDefaults(env));
     // The reporter of node:test keeps the original stream, so its output is not captured.
-    using _streams = replaceProperties(process, { stdin: new PassThrough().end(stdin), stdout, stderr });
+    using _streams = replaceProperties(process, { stdin: input, stdout, stderr });
     using _console = replaceProperties(globalThis, { console: new Console(stdout, stderr) });
     const code = await main(args);
     stdout.end();

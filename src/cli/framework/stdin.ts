@@ -33,10 +33,12 @@ export async function readStdinText(
   if (stdin.isTTY) terminal.note(`Enter the ${noun}:`);
   signal.addEventListener('abort', () => stdin.destroy(signal.reason));
   let text = '';
-  for await (const chunk of decodeChunks(stdin)) {
+  // A terminal stays open, because a command that has read a value may then ask a question.
+  for await (const chunk of decodeChunks(stdin.iterator({ destroyOnReturn: !stdin.isTTY }))) {
     text += chunk;
     if (text.length > STDIN_CHARS_MAX) throw stdinTooLong(noun);
     if (stdin.isTTY && !isWhole) break;
   }
+  stdin.pause();
   return text;
 }

@@ -129,7 +129,7 @@ export class TreeWriter implements StoredTree {
     const cursor = parseCursor(page.versions[0]?.cursor ?? null);
     const verified = isVerified || cursor?.verified === cursor?.version ? undefined : cursor?.verified;
     const options = this.#changeOptions(cursor && { ...cursor, scanned: undefined }, verified);
-    this.#adopt(await this.#client.rollbackTree(treeId, version, { ...options, restore_members: true }), true);
+    this.#adopt(await this.#client.rollbackTree(treeId, version, options), true);
     this.isLoaded = cursor !== undefined;
   }
 
@@ -231,7 +231,8 @@ export class TreeWriter implements StoredTree {
     const conditions = this.#changeOptions(position, isVerified ? undefined : this.verified());
     // The contract decides what its tree holds.
     const declared = { allow_duplicates: true, row_length: this.tree.row_length ?? undefined };
-    const options = { ...conditions, ...declared, resulting_root: root?.toString(), syncing };
+    const step = { syncing, sync_base: syncing === undefined ? undefined : this.tree.sync_base };
+    const options = { ...conditions, ...declared, ...step, resulting_root: root?.toString() };
     const updates = [...edits.updates].map(([leaf_index, leaf]) => ({ leaf_index, leaf }));
     const set = [...edits.entries].flatMap(([key, value]) => (value === undefined ? [] : [{ key, value }]));
     const deleted = [...edits.entries].flatMap(([key, value]) => (value === undefined ? [key] : []));
@@ -266,6 +267,9 @@ export class TreeWriter implements StoredTree {
       expected_version: version,
       // After a database restore, a version number can denote other leaves.
       expected_root: root ?? undefined,
+      // The contract decides who returns, and which index a member gets.
+      restore_members: true,
+      reuse_positions: true,
       cursor: position && formatCursor({ ...identity, ...position, ...versions }),
     };
   }

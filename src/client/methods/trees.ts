@@ -3,7 +3,7 @@
  * gateway applies a retried request only once.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import type { LookupResult, Tree } from '../api-types.ts';
+import type { ChangePreview, LookupResult, Tree } from '../api-types.ts';
 import {
   callOptions,
   idempotencyHeader,
@@ -28,6 +28,7 @@ const APPEND_MS_PER_LEAF = 2;
 const JSON_LEAVES_MAX = 1_024;
 
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
+const PREVIEW: Shape<ChangePreview> = { returning_members: 'number', reused_positions: 'number' };
 const PATH: Shape<Pick<LookupResult, 'root' | 'siblings'>> = { root: 'string', siblings: 'array' };
 
 const fieldsOf = ({
@@ -36,16 +37,22 @@ const fieldsOf = ({
   resulting_root,
   cursor,
   syncing,
+  sync_base,
   row_length,
   allow_duplicates,
+  restore_members,
+  reuse_positions,
 }: ChangeOptions) => ({
   expected_version,
   expected_root,
   resulting_root,
   cursor,
   syncing,
+  sync_base,
   row_length,
   allow_duplicates,
+  restore_members,
+  reuse_positions,
 });
 const selectorOf = ({ version, root, tag }: PathOptions = {}) => ({ version, root, tag });
 
@@ -108,7 +115,7 @@ export function createTreeClient(transport: Transport): TreeClient {
     trees: (options) => transport.query('api/v1/trees', options, { trees: 'array' }),
     deleteTree: async (tree, options = {}) =>
       await transport.delete(
-        withQuery(pathOf(tree), { expected_version: options.expected_version }),
+        withQuery(pathOf(tree), { expected_version: options.expected_version, delete_tagged: options.delete_tagged }),
         'tree_not_found',
         options,
       ),
@@ -137,16 +144,23 @@ export function createTreeClient(transport: Transport): TreeClient {
       return await client.updateLeaves(tree_id, updates, options);
     },
     changeEntries: async (tree, changes, options = {}) => {
-      const body = { set: changes.set, delete: changes.delete, ...fieldsOf(options) };
+      const body = {
+        set: changes.set,
+        delete: changes.delete,
+        protect_values: options.protect_values,
+        ...fieldsOf(options),
+      };
       return await change({ method: 'PATCH', path: pathOf(tree, '/entries'), body }, options);
     },
     truncateTree: async (tree, count, options = {}) =>
       await change({ method: 'POST', path: pathOf(tree, '/truncate'), body: { count, ...fieldsOf(options) } }, options),
     rollbackTree: async (tree, to, options = {}) => {
       const target = typeof to === 'object' ? { tag: to.tag } : { to_version: to };
-      const body = { ...target, restore_members: options.restore_members, ...fieldsOf(options) };
+      const body = { ...target, ...fieldsOf(options) };
       return await change({ method: 'POST', path: pathOf(tree, '/rollback'), body }, options);
     },
+    previewChange: async (tree, body, options) =>
+      await transport.call({ method: 'POST', path: pathOf(tree, '/preview'), body }, options, PREVIEW),
     importLeaves: (tree, leaves, options = {}) => importLeaves({ ...client, appendLines }, tree, leaves, options),
     importEntries: (tree, entries, options = {}) => importEntries(client, tree, entries, options),
     treeLeaves: (tree, options) => download(tree, 'leaves', options),

@@ -1,8 +1,14 @@
 /** The errors for a source that does not fit its tree, with remedies in the caller's wording. */
 import { plural, ZkraftError } from '../../common/core/index.ts';
-import { ignoringStated, type OpenLeaves, rollbackCommand, type Wording } from '../../common/inputs/core.ts';
+import {
+  describeConcerns,
+  ignoringStated,
+  type OpenLeaves,
+  rollbackCommand,
+  type Wording,
+} from '../../common/inputs/core.ts';
 import type { NewTree, Tree } from '../api-types.ts';
-import type { SyncChanges } from '../types.ts';
+import type { RowChanges } from './comparison.ts';
 
 /** Says why a tree cannot be synced, or returns undefined if it can. */
 export function syncObstacle(tree: Tree | NewTree): string | undefined {
@@ -49,7 +55,7 @@ export const otherImport = (tree: Tree, problem: string): ZkraftError =>
   );
 
 /** Returns the error for a sync that would move members, unless the user chooses how it treats their indices. */
-export function movesMembers({ added, changed, moved, removed }: SyncChanges, { rerun }: Wording): ZkraftError {
+export function movesMembers({ added, changed, moved, removed }: RowChanges, { rerun }: Wording): ZkraftError {
   const problem =
     `the order of the source would move ${plural(moved, 'member')} to another index (besides ${added} added, ${changed} changed and ${removed} removed), ` +
     'so nothing was changed. If a nullifier depends on the index, a member that moves can claim again';
@@ -58,6 +64,18 @@ export function movesMembers({ added, changed, moved, removed }: SyncChanges, { 
     `to give the tree the order of the source, ${rerun('sync --move-members')}`,
   ]);
   return new ZkraftError('invalid_request', [problem], { field: 'keepPositions', remedy });
+}
+
+/** Returns the error for a step that the gateway has refused for lack of consent. Later steps could add to its counts. */
+export function unconsented(error: ZkraftError, subject: string, wording: Wording | undefined): ZkraftError {
+  const { code, field, details } = error;
+  const remedy = wording?.consenting ?? 'if you want that, set restore_members and reuse_positions in the options';
+  return new ZkraftError(code, [describeConcerns(`a step of ${subject}`, details)], {
+    field,
+    details,
+    remedy,
+    cause: error,
+  });
 }
 
 /** Returns the error for leaves that the gateway has refused, because they are not declared as hashes of rows. */

@@ -15,9 +15,10 @@ import type { NewTree, Tree } from '../api-types.ts';
 import type { EntryImportOptions, EntryImportResult, TreeClient } from '../types.ts';
 import { checkInteger, hexOf } from '../values.ts';
 import { differs, passing, statedRootError, syncAdvice } from './advice.ts';
-import { confirmChanges, syncResult } from './comparison.ts';
+import { syncResult } from './comparison.ts';
+import { confirmImport } from './confirmation.ts';
 import { checkEmptySource, checkMode, findTree, lastComplete, withTree } from './destination.ts';
-import { diffEntries, isUndisturbed, mayRestore, storedSoFar } from './entry-diff.ts';
+import { diffEntries, isUndisturbed, storedSoFar } from './entry-diff.ts';
 import { runPlan, type Step, unlessForbidden } from './plan.ts';
 
 /** Setting an entry costs about as much as downloading this many, so a larger tree is not compared with the source. */
@@ -78,8 +79,12 @@ async function storeEntries(
   const isStored = sync ? undefined : await storedSoFar(client, first, entries, options);
   // After an interruption, the user confirms the difference from the last complete version, not the remaining work.
   const diff = await (sync ? compare(base) : (merge ? mergedEntries : newEntries)(client, base, entries, options));
-  const changes = { ...diff.changes, may_restore: await mayRestore(client, base, entries, diff.missing, options) };
-  await confirmChanges(changes, options);
+  const entriesAt = (positions: Uint32Array) =>
+    Array.from(positions, (i) => ({ key: hexOf(entries.key(i)), value: hexOf(entries.value(i)) }));
+  const slice = (from: number, to: number) => ({ set: entriesAt(diff.missing.subarray(from, to)) });
+  const rows = diff.missing.length;
+  const difference = { changes: diff.changes, hasNewMembers: rows > 0, writes: [{ rows, slice }] };
+  const { changes, consent } = await confirmImport(client, base, difference, options);
   const remaining = sync && base !== first ? await compare(first) : diff;
   const missing = remaining.missing.filter((position) => !isStored?.[position]);
   const count = entries.size;
@@ -113,9 +118,12 @@ async function storeEntries(
         imported: skipped + sent,
         apply({ tree_id }, change, from, to) {
           const part = positions.subarray(Math.max(0, from - keys.length), Math.max(0, to - keys.length));
-          const set = Array.from(part, (i) => ({ key: hexOf(entries.key(i)), value: hexOf(entries.value(i)) }));
           return client
-            .changeEntries(tree_id, { set, delete: keys.slice(from, to) }, change)
+            .changeEntries(
+              tree_id,
+              { set: entriesAt(part), delete: keys.slice(from, to) },
+              { ...change, protect_values: true },
+            )
             .catch((thrown: unknown) => Promise.reject(locate(thrown, part)));
         },
       };
@@ -124,7 +132,7 @@ async function storeEntries(
   const canContinue = async (before: Tree, after: Tree) =>
     !sync && (await isUndisturbed(client, before, after, entries, options));
   options.onProgress?.({ imported: skipped, count, tree: first });
-  const tree = await runPlan(client, first, { count, root, steps: steps(), canContinue, explain }, options);
+  const tree = await runPlan(client, first, { count, root, consent, steps: steps(), canContinue, explain }, options);
   return {
     tree,
     written: missing.length,

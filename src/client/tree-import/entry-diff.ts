@@ -1,10 +1,13 @@
 /** Compares the entries of a source with a version of a sparse tree, and with the changes that led to it. */
 import { collision, type SortedEntries } from '../../common/inputs/core.ts';
-import type { Tree, TreeVersion } from '../api-types.ts';
+import type { Tree } from '../api-types.ts';
 import type { EntryImportOptions, TreeClient } from '../types.ts';
 import { otherImport } from './advice.ts';
-import { changeCounter, download, HISTORY_VERSIONS_MAX, type RowChange } from './comparison.ts';
-import { patientCall, unlessForbidden } from './plan.ts';
+import { changeCounter, download, type RowChange } from './comparison.ts';
+import { patientCall } from './plan.ts';
+
+/** Most versions of other clients that an import examines in order to continue after them. */
+const HISTORY_VERSIONS_MAX = 100;
 
 /**
  * Compares a version of a sparse tree with entries. `missing` has the positions of those that the tree lacks or has with
@@ -61,37 +64,6 @@ async function touchedBy(
 ) {
   const { set, delete: deleted = [] } = await client.treeVersion(tree.tree_id, version, patientCall(options));
   return set && [...set.map(({ key }) => key), ...deleted].flatMap((key) => entries.positionOf(BigInt(key)) ?? []);
-}
-
-/**
- * Whether writing the entries at the positions `missing` could undo the deletion or the replacement of a key.
- * It could if the versions that would show it are too many, are pruned, or cannot be read with the API key.
- */
-export async function mayRestore(
-  client: TreeClient,
-  tree: Tree,
-  entries: SortedEntries,
-  missing: Uint32Array,
-  options: EntryImportOptions,
-): Promise<boolean> {
-  // An insertion adds 1 to both numbers, so only a deletion or a replacement increases their difference.
-  const edits = ({ sequence, size }: Tree | TreeVersion): number => sequence - size;
-  if (missing.length === 0 || edits(tree) === 0) return false;
-  const page = { ...patientCall(options), limit: HISTORY_VERSIONS_MAX, cursor: String(tree.version + 1) };
-  const { versions } = await client.treeVersions(tree.tree_id, page);
-  const numbered = (number: number | undefined) => versions.find(({ version }) => version === number);
-  const isMissing = new Uint8Array(entries.size);
-  for (const position of missing) isMissing[position] = 1;
-  for (let later = numbered(tree.version); later; ) {
-    if (edits(later) === 0) return false;
-    const earlier = numbered(later.change.type === 'rollback' ? later.change.to_version : later.version - 1);
-    if (earlier && edits(earlier) < edits(later)) {
-      const touched = await touchedBy(client, tree, later.version, entries, options).catch(unlessForbidden(undefined));
-      if (!touched || touched.some((position) => isMissing[position])) return true;
-    }
-    later = earlier;
-  }
-  return true;
 }
 
 /** Whether the changes between two complete versions have left all keys of the source alone. */

@@ -7,10 +7,11 @@
 import { plural, UPDATES_MAX, ZkraftError } from '../../common/core/index.ts';
 import { checkRowLength, FLAG_WORDING, type Wording } from '../../common/inputs/core.ts';
 import type { Tree } from '../api-types.ts';
-import type { ChangeOptions, ImportOptions, ImportResult, SyncChanges, TreeClient } from '../types.ts';
+import type { ChangeOptions, ImportOptions, ImportResult, TreeClient } from '../types.ts';
 import { hexOf } from '../values.ts';
 import { movesMembers, passing, undeclaredRows } from './advice.ts';
-import { changeCounter, confirmChanges, download, syncResult, wasShortened } from './comparison.ts';
+import { changeCounter, download, type RowChanges, syncResult } from './comparison.ts';
+import { confirmImport, type Writes } from './confirmation.ts';
 import { lastComplete, shapeOf } from './destination.ts';
 import { EMPTY, type LeafList } from './leaf-list.ts';
 import { capacityOf } from './leaf-source.ts';
@@ -24,7 +25,7 @@ export interface LeafWriter extends Pick<Plan, 'root' | 'fields' | 'explain'> {
 
 /** The leaves that the tree has after the sync. */
 interface Target {
-  readonly changes: SyncChanges;
+  readonly changes: RowChanges;
   readonly size: number;
   idAt(index: number): number;
 }
@@ -40,20 +41,16 @@ export async function syncLeaves(
   const base = await lastComplete(client, first, options);
   const before = await idsOf(client, base, list, options);
   const target = (keepPositions ? keepingPositions : inSourceOrder)(before, list);
-  const writesMembers = target.changes.added + target.changes.changed > 0;
-  const changes = {
-    ...target.changes,
-    may_restore: writesMembers && (before.includes(EMPTY) || (await wasShortened(client, base, options))),
-  };
-  if (changes.moved > 0 && !moveMembers) throw movesMembers(changes, wording);
+  if (target.changes.moved > 0 && !moveMembers) throw movesMembers(target.changes, wording);
   checkRoom(base, target, wording);
   // A member that stays is still the hash of a row of the old length, and with other columns, no position would be kept.
   const length = writer.fields?.row_length;
   if (length !== undefined && (keepPositions || before.some((id) => id >= 0)))
     checkRowLength(base.row_length, length, wording.option(rowLength === undefined ? 'hash-columns' : 'row-length'));
-  if (length === undefined && base.row_length !== null && changes.added > 0)
+  if (length === undefined && base.row_length !== null && target.changes.added > 0)
     throw undeclaredRows(base.row_length, 'the source', wording);
-  await confirmChanges(changes, options);
+  const difference = { changes: target.changes, ...writesOf(before, target, list) };
+  const { changes, consent } = await confirmImport(client, base, difference, options);
 
   const current = base === first ? before : await idsOf(client, first, list, options);
   const { updates, kept } = differences(current, target, keepPositions ? base.size : 0);
@@ -76,19 +73,51 @@ export async function syncLeaves(
         imported,
         apply: (tree, change) => client.truncateTree(tree.tree_id, first.size - kept, change),
       };
-    for (let at = kept; at < target.size; at += writer.appendLeavesMax) {
-      const rows = Math.min(writer.appendLeavesMax, target.size - at);
-      const lines = Array.from({ length: rows }, (_, i) => hexOf(list.leaf(target.idAt(at + i))));
+    for (let at = kept; at < target.size; ) {
+      // Below the size of the last complete version, an append stands for updates, which the caller has confirmed.
+      const isUpdate = !keepPositions && at < base.size;
+      const end = Math.min(at + writer.appendLeavesMax, target.size, isUpdate ? base.size : target.size);
+      const lines = linesOf(target, list, at, end);
+      const reuse = isUpdate ? { reuse_positions: true } : undefined;
       yield {
-        rows,
-        imported: imported + at + rows - kept,
-        apply: (tree, change, from, to) => writer.append(tree, lines.slice(from, to), change),
+        rows: lines.length,
+        imported: imported + end - kept,
+        apply: (tree, change, from, to) => writer.append(tree, lines.slice(from, to), { ...change, ...reuse }),
       };
+      at = end;
     }
   }
-  const tree = await runPlan(client, first, { ...writer, count: list.size, steps: steps() }, options);
+  const tree = await runPlan(client, first, { ...writer, consent, count: list.size, steps: steps() }, options);
   const updatedRows = updates.filter((index) => !keepPositions || target.idAt(index) !== EMPTY).length;
   return { tree, appended, skipped: list.size - appended - updatedRows, sync: syncResult(changes, base) };
+}
+
+const linesOf = (target: Target, list: LeafList, from: number, to: number): string[] =>
+  Array.from({ length: to - from }, (_, i) => hexOf(list.leaf(target.idAt(from + i))));
+
+/** Returns the leaves that can need consent: new members at the indices of `before`, and all leaves after those. */
+function writesOf(before: Int32Array, target: Target, list: LeafList): { hasNewMembers: boolean; writes: Writes[] } {
+  const isMember = new Uint8Array(list.size);
+  for (const id of before) if (id >= 0) isMember[id] = 1;
+  const entering: number[] = [];
+  let hasNewMembers = false;
+  for (let index = 0; index < target.size; index++) {
+    const id = target.idAt(index);
+    if (id === EMPTY || isMember[id]) continue;
+    isMember[id] = 1;
+    hasNewMembers = true;
+    if (index < before.length) entering.push(id);
+  }
+  const size = before.length;
+  const updated: Writes = {
+    rows: entering.length,
+    slice: (from, to) => ({ leaves: entering.slice(from, to).map((id) => hexOf(list.leaf(id))) }),
+  };
+  const appended: Writes = {
+    rows: Math.max(0, target.size - size),
+    slice: (from, to) => ({ leaves: linesOf(target, list, size + from, size + to), start: size + from }),
+  };
+  return { hasNewMembers, writes: [updated, appended] };
 }
 
 async function idsOf(client: TreeClient, tree: Tree, list: LeafList, options: ImportOptions): Promise<Int32Array> {

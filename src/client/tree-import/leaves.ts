@@ -4,6 +4,7 @@
  */
 import { APPEND_LEAVES_MAX, POSEIDON_INPUTS_MAX, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
 import {
+  type Consent,
   checkRowLength,
   checkSynced,
   checkTreeKind,
@@ -27,7 +28,8 @@ import {
   syncAdvice,
   undeclaredRows,
 } from './advice.ts';
-import { changeCounter, confirmChanges, wasShortened } from './comparison.ts';
+import { changeCounter } from './comparison.ts';
+import { confirmImport, type Writes } from './confirmation.ts';
 import { checkEmptySource, checkMode, findTree, lastComplete, shapeOf, withTree } from './destination.ts';
 import { type CheckedLeaves, checkCapacity, checkLeaves, chunksOf, openArray } from './leaf-source.ts';
 import { type LeafWriter, syncLeaves } from './leaf-sync.ts';
@@ -72,7 +74,7 @@ export async function importLeaves(
 
   const target = await findTarget(client, destination, options);
   const known = await checkSource(client, target, source, root, options);
-  await confirmRestoring(client, target, known, options);
+  const consent = await confirmAppending(client, target, known, options);
 
   const { leaves, checked, rowLength } = known;
   const writer: LeafWriter = {
@@ -88,7 +90,13 @@ export async function importLeaves(
   const result = await withTree(client, target.existing, created, options, (tree) => {
     if (checked?.list) return syncLeaves(client, tree, checked.list, writer, options);
     const chunks = chunksOf(leaves?.batches() ?? (source as LeafSource), appendLeavesMax);
-    return addLeaves(client, tree, { chunks, leaves, count: checked?.count ?? options.count }, writer, options);
+    return addLeaves(
+      client,
+      tree,
+      { chunks, leaves, consent, count: checked?.count ?? options.count },
+      writer,
+      options,
+    );
   });
 
   const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
@@ -134,18 +142,31 @@ async function checkSource(
   return { leaves, checked, rowLength };
 }
 
-/** Asks before a whole list extends a tree that was once longer, because that may restore members which were removed. */
-async function confirmRestoring(
+/** Returns the consent for the leaves that extend the last complete version. A stream cannot be previewed. */
+async function confirmAppending(
   client: TreeClient,
   { base }: Target,
-  { checked }: KnownSource,
+  { leaves, checked }: KnownSource,
   options: ImportOptions,
-): Promise<void> {
-  const extendsTree = base && checked && !options.start && checked.count > base.size;
-  if (!extendsTree || !(await wasShortened(client, base, options))) return;
+): Promise<Consent> {
+  const { start = 0, restore_members, reuse_positions } = options;
+  const total = checked?.count ?? options.count;
+  const addsNothing = base && total !== undefined && start + total <= base.size;
+  if (!base || base.departures === 'none' || addsNothing) return { restore_members, reuse_positions };
+  const { size } = base;
   const { changes, count } = changeCounter();
-  for (let index = base.size; index < checked.count; index++) count('added', () => `index ${index}`);
-  await confirmChanges({ ...changes, may_restore: true }, options);
+  for (let index = size; index < start + (total ?? 0); index++) count('added', () => `index ${index}`);
+  async function* writes(): AsyncGenerator<Writes> {
+    let end = start;
+    for await (const chunk of chunksOf(leaves?.batches() ?? [], APPEND_LEAVES)) {
+      options.signal?.throwIfAborted();
+      const lines = chunk.slice(Math.max(0, size - end));
+      end += chunk.length;
+      const first = end - lines.length;
+      yield { rows: lines.length, slice: (from, to) => ({ leaves: lines.slice(from, to), start: first + from }) };
+    }
+  }
+  return (await confirmImport(client, base, { changes, hasNewMembers: true, writes: writes() }, options)).consent;
 }
 
 /** Says in terms of the source why the gateway has refused a change. */
@@ -227,6 +248,7 @@ interface Source {
   readonly chunks: Iterable<string[]> | AsyncIterable<string[]>;
   readonly leaves: OpenLeaves | undefined;
   readonly count: number | undefined;
+  readonly consent: Consent;
 }
 
 async function addLeaves(
@@ -236,7 +258,7 @@ async function addLeaves(
   writer: LeafWriter,
   options: ImportOptions,
 ): Promise<ImportResult> {
-  const { chunks, leaves, count } = source;
+  const { chunks, leaves, count, consent } = source;
   const { start = 0, merge, wording = FLAG_WORDING } = options;
   const read = ({ tree_id, version }: Tree, from: number, to: number) =>
     from < to ? client.treeLeaves(tree_id, { ...patientCall(options), version, start: from, count: to - from }) : [];
@@ -300,6 +322,11 @@ async function addLeaves(
   }
 
   options.onProgress?.({ imported: 0, count, tree: first });
-  const tree = await runPlan(client, first, { ...writer, count, steps: steps(), canContinue, checkEnd }, options);
+  const tree = await runPlan(
+    client,
+    first,
+    { ...writer, count, consent, steps: steps(), canContinue, checkEnd },
+    options,
+  );
   return { tree, appended, skipped: total - appended };
 }

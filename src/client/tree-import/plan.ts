@@ -4,10 +4,11 @@
  * resumable. If a proxy or the gateway refuses a change as too large, that change and all later ones are sent in halves.
  */
 import { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
-import { rollbackCommand } from '../../common/inputs/core.ts';
+import { type Consent, lacksConsent, rollbackCommand } from '../../common/inputs/core.ts';
 import type { Tree } from '../api-types.ts';
 import { callOptions } from '../transport/transport.ts';
 import type { CallOptions, ChangeOptions, EntryImportOptions, TreeClient } from '../types.ts';
+import { unconsented } from './advice.ts';
 
 /** Maximum number of times that one change is sent again because another client has changed the tree. */
 const CONFLICTS_MAX = 20;
@@ -34,6 +35,8 @@ export interface Plan {
   readonly root: bigint | undefined;
   /** The fields that every change has. */
   readonly fields?: Pick<ChangeOptions, 'row_length' | 'allow_duplicates'>;
+  /** What the caller has allowed, in the options or in answer to a question. */
+  readonly consent: Consent;
   /** Whether the plan still holds after another client has changed the tree. By default, it does not. */
   canContinue?(before: Tree, after: Tree): Promise<boolean>;
   /** Throws if the tree, which has all rows of the source, is not an acceptable result. */
@@ -62,7 +65,7 @@ const unchanged = ({ version, size, root }: Tree): ChangeOptions => ({
 
 /** Applies a plan that was made for the version `first`, and returns the complete tree. */
 export async function runPlan(client: TreeClient, first: Tree, plan: Plan, options: EntryImportOptions): Promise<Tree> {
-  const { count, root, fields } = plan;
+  const { count, root, fields, consent } = plan;
   const call = patientCall(options);
   const noun = options.sync ? 'sync' : 'import';
   let tree = first;
@@ -71,17 +74,21 @@ export async function runPlan(client: TreeClient, first: Tree, plan: Plan, optio
   let base: number | undefined;
 
   function changeOf(isLast: boolean): ChangeOptions {
-    const isOrdinary = tree.prove_transitions || (isLast && !options.sync && tree.sync_base === undefined);
-    base = tree.sync_base ?? (isOrdinary || isLast ? undefined : tree.version);
-    const syncing = isOrdinary ? undefined : !isLast;
-    return { ...call, ...unchanged(tree), ...fields, syncing, resulting_root: isLast ? root : undefined };
+    const { sync_base } = tree;
+    const isOrdinary = tree.prove_transitions || (isLast && sync_base === undefined);
+    base = sync_base ?? (isOrdinary ? undefined : tree.version);
+    const step = isOrdinary ? undefined : { syncing: !isLast, sync_base };
+    return { ...call, ...unchanged(tree), ...fields, ...consent, ...step, resulting_root: isLast ? root : undefined };
   }
 
   /** Continues from the version that another client has made, or throws. */
   async function catchUp(conflicts: number): Promise<void> {
     const current = await client.getTree(tree.tree_id, call);
+    // An answer covers only the version that the question was about.
+    const wasAsked =
+      consent.restore_members !== options.restore_members || consent.reuse_positions !== options.reuse_positions;
     // The same version with another root means that the database has lost changes.
-    const mayContinue = current.version > tree.version && conflicts < CONFLICTS_MAX;
+    const mayContinue = current.version > tree.version && conflicts < CONFLICTS_MAX && !wasAsked;
     // The comparison fails without the leaves scope, and after the other client has abandoned this run's versions.
     const unlessUnreadable = (thrown: unknown) =>
       ZkraftError.from(thrown).code === 'tree_version_not_found' ? false : unlessForbidden(false)(thrown);
@@ -109,23 +116,30 @@ export async function runPlan(client: TreeClient, first: Tree, plan: Plan, optio
     }
   }
 
+  const changeNoRow = ({ tree_id, kind }: Tree, change: ChangeOptions): Promise<Tree> =>
+    kind === 'sparse' ? client.changeEntries(tree_id, {}, change) : client.updateLeaves(tree_id, [], change);
+  const lacksRowLength = ({ row_length: length }: Tree): boolean => (fields?.row_length ?? length) !== length;
+
   /** The tree can already have all rows, but be left unfinished by an interrupted run, or lack their length. */
   async function finish(current: Tree, change: ChangeOptions): Promise<Tree> {
     plan.checkEnd?.(current);
-    const lacksRowLength = (fields?.row_length ?? current.row_length) !== current.row_length;
-    if (current.sync_base === undefined && !lacksRowLength) return current;
-    return await (current.kind === 'sparse'
-      ? client.changeEntries(current.tree_id, {}, change)
-      : client.updateLeaves(current.tree_id, [], change));
+    if (current.sync_base === undefined && !lacksRowLength(current)) return current;
+    return await changeNoRow(current, change);
   }
 
   try {
+    // Only a step of a sync may replace the row length, so that takes at least two steps.
+    const replacesRowLength = options.sync && first.row_length !== null && lacksRowLength(first);
+    if (replacesRowLength) await send({ rows: 1, apply: changeNoRow }, false);
     for await (const [step, isLast] of readingAhead(plan.steps)) await send(step, isLast);
     await send({ rows: 1, apply: finish }, true);
     checkRoot(tree, root);
     return tree;
   } catch (cause) {
-    const thrown = await plan.explain(cause, tree);
+    const refusal = ZkraftError.from(cause);
+    const thrown = lacksConsent(refusal)
+      ? unconsented(refusal, `the ${noun}`, options.wording)
+      : await plan.explain(cause, tree);
     const error = ZkraftError.from(thrown);
     if (base === undefined || FOREIGN.includes(error.code)) throw thrown;
     const command = rollbackCommand(tree, base);

@@ -74,6 +74,8 @@ export interface Wording {
   ) => string;
   /** Whether the user can set `merge`. */
   readonly canMerge: boolean;
+  /** The remedy for an import that the gateway has refused for lack of consent. By default, it names the SDK's options. */
+  readonly consenting?: string;
 }
 
 export const FLAG_WORDING: Wording = {

@@ -6,6 +6,7 @@ import { useState } from 'react';
 import { Link } from 'wouter';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
 import { UUID_PATTERN } from '../../common/core/index.ts';
+import { type Concerns, type Consent, consentTo, describeConcerns, lacksConsent } from '../../common/inputs/core.ts';
 import { type ActionContext, type ActionProgress, useReading } from '../api.ts';
 import { Button, Focused, Loaded, Notice } from '../components.tsx';
 import { consoleError } from '../errors.ts';
@@ -45,6 +46,7 @@ async function importFile(
   const contents = contentsOf(kind);
   if (file === undefined) throw new ZkraftError('invalid_request', `choose a file of ${contents}`);
   const { min, max, perFileByte } = APPEND_LEAVES;
+  const appendLeavesMax = Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte)));
   let isChecked = false;
   let progress: ActionProgress = { text: 'Checking the file' };
   function report(next: ActionProgress): void {
@@ -55,20 +57,22 @@ async function importFile(
   const { leaves, entries } = prepare(file, (bytes, total) => {
     if (!isChecked) report({ text: 'Checking the file', fraction: bytes / total });
   });
+  /** Throws until the user has accepted the concerns. `rows` says where to look. */
+  function askAbout(subject: string, concerns: Concerns, rows = ''): true {
+    ask({
+      problem: `${describeConcerns(subject, concerns)}${rows && `. Its new or changed rows include: ${rows}`}`,
+      remedy: 'correct the file or, if it is right, tick the box below',
+      answer: `Import these ${contents} anyway`,
+    });
+    return true;
+  }
   const options = {
     resulting_root: field('root'),
     mustCreate: true,
     wording: FORM_WORDING,
     ...mode,
-    confirm({ places }) {
-      const rows = [...places.added, ...places.changed].join('; ');
-      ask({
-        problem: `the file could bring back ${contents} that were deleted or replaced. Its new or changed rows include: ${rows}`,
-        remedy: 'remove those that must not return or, to set them all, tick the box below',
-        answer: `Set these ${contents}, even if they were deleted or replaced`,
-      });
-      return true;
-    },
+    confirm: (changes) =>
+      askAbout('the file', changes, [...changes.places.added, ...changes.places.changed].join('; ')),
     onCompare: (compared, total) => report({ text: 'Comparing with the tree', fraction: compared / total }),
     signal,
     onFailure: (failure) => context.report({ ...progress, failure: consoleError(failure) }),
@@ -82,16 +86,27 @@ async function importFile(
       });
     },
   } satisfies ImportOptions;
-  return await askingBeforeLeaving<{ tree: Tree; warning?: string }>(LEAVING, () =>
-    kind === 'sparse'
-      ? client.importEntries(destination, entries, options)
-      : client.importLeaves(destination, leaves, {
-          ...options,
-          rowLength,
-          start: Number(field('start') ?? 0),
-          appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
-        }),
-  );
+  async function run(consent: Consent): Promise<{ tree: Tree; warning?: string }> {
+    try {
+      return await (kind === 'sparse'
+        ? client.importEntries(destination, entries, { ...options, ...consent })
+        : client.importLeaves(destination, leaves, {
+            ...options,
+            ...consent,
+            rowLength,
+            start: Number(field('start') ?? 0),
+            appendLeavesMax,
+          }));
+    } catch (thrown) {
+      // Without the leaves scope, only the gateway's refusal shows what to ask.
+      const error = ZkraftError.from(thrown);
+      const more = { ...consent, ...consentTo(error.details) };
+      if (!lacksConsent(error) || Object.keys(more).length === Object.keys(consent).length) throw thrown;
+      askAbout('a step of the import', error.details);
+      return await run(more);
+    }
+  }
+  return await askingBeforeLeaving(LEAVING, () => run({}));
 }
 
 /** Says what an import that has stopped has left in `tree`. `start` is the index of its first leaf. */

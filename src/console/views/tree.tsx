@@ -1,8 +1,9 @@
 /** The page of one stored tree: its root history, the path of a leaf or a key, and their proofs. */
 import { Link } from 'wouter';
-import type { Tree, TreeVersion } from '../../client/index.ts';
+import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
 import { type Action, POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Paged, Table, Time, Value } from '../components.tsx';
+import { useConfirmations } from '../confirmations.tsx';
 import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId, treeName } from '../format.ts';
 import { DialogButton, Form } from '../forms.tsx';
 import { taskPath, tasksPath } from '../location.ts';
@@ -83,11 +84,6 @@ function describeSize({ size, member_count: members = size, public_leaves: isPub
 function TreeActions({ tree }: { tree: Tree }) {
   const { can } = useAccess();
   const { tree_id: treeId, sync_base: base } = tree;
-  const remove: Action = async ({ client, signal }) => {
-    await client.deleteTree(treeId, { signal });
-    setHashedColumns(treeId, undefined);
-    return '/trees';
-  };
   return (
     <>
       <Link href={tasksPath({ tree: treeId })} className="button">
@@ -95,15 +91,7 @@ function TreeActions({ tree }: { tree: Tree }) {
       </Link>
       {can('trees') && (
         <>
-          <DialogButton title="Delete tree">
-            {() => (
-              <Form submitLabel="Delete tree" isDestructive onSubmit={remove}>
-                <p>
-                  This deletes {formatSize(tree)} and the root history of <b>{treeName(tree)}</b>. It cannot be undone.
-                </p>
-              </Form>
-            )}
-          </DialogButton>
+          <DialogButton title="Delete tree">{() => <DeleteForm tree={tree} />}</DialogButton>
           {base !== undefined && (
             <DialogButton title="Abandon import">
               {(close) => <AbandonForm {...{ tree, base }} onDone={close} />}
@@ -124,6 +112,28 @@ function TreeActions({ tree }: { tree: Tree }) {
         </DialogButton>
       )}
     </>
+  );
+}
+
+function DeleteForm({ tree }: { tree: Tree }) {
+  const { ask, footer } = useConfirmations();
+  const remove: Action = async ({ client, signal }) => {
+    await client.deleteTree(tree.tree_id, { signal }).catch((thrown: unknown) => {
+      const { code, problem } = ZkraftError.from(thrown);
+      if (code !== 'tree_has_tags') throw thrown;
+      const remedy = 'if no verifier needs those roots, tick the box below';
+      ask({ problem, remedy, answer: 'Delete the tagged versions too' });
+      return client.deleteTree(tree.tree_id, { signal, delete_tagged: true });
+    });
+    setHashedColumns(tree.tree_id, undefined);
+    return '/trees';
+  };
+  return (
+    <Form submitLabel="Delete tree" isDestructive onSubmit={remove} footer={footer}>
+      <p>
+        This deletes {formatSize(tree)} and the root history of <b>{treeName(tree)}</b>. It cannot be undone.
+      </p>
+    </Form>
   );
 }
 

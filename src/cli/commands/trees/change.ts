@@ -1,6 +1,6 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
 import type { ChangeOptions, Tree } from '../../../client/index.ts';
-import { parseIndices, parseTreeValue, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
+import { parseIndices, parseTreeValue, plural, UPDATES_MAX } from '../../../common/index.ts';
 import { parseIndex } from '../../framework/numbers.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
@@ -8,10 +8,12 @@ import { readKey, readMember } from '../../shared/trees/member-flags.ts';
 import { withMember } from '../../shared/trees/members.ts';
 import { type EntryUpdate, readKeyList, readUpdates, type Update } from './change-lists.ts';
 import { refusalOf, warnOfRemaining, warnOfUnhashed } from './change-messages.ts';
+import { withConsent } from './consent.ts';
 import { DUPLICATES_OPTION, LEAF_OPTION, ROW_LENGTH_OPTION, rowLengthOf, treeArgument } from './flags.ts';
-import { confirm, printTree } from './output.ts';
+import { printTree } from './output.ts';
 
 const CHANGE_OPTIONS = {
+  yes: { type: 'boolean', describe: 'Restore members or reuse indices without asking' } as const,
   'expected-version': stringOption('Fail unless the tree has this version'),
   'expected-root': stringOption('Fail unless the tree has this root before the change'),
   'resulting-root': stringOption('Fail, and change nothing, unless the change gives the tree this root'),
@@ -33,13 +35,12 @@ export const append = gatewayCommand(
       .example('$0 trees append drop --row 0xab,100', 'Add a member to a tree of hashed rows'),
   async (argv, context) => {
     const { leaf, rowLength } = await readMember(argv, context);
-    const options = { ...changeOptions(argv), ...leafOptions(argv, rowLength) };
+    const declared = leafOptions(argv, rowLength);
     const before = await treeBeforeRow(argv, context);
-    const change = context.client.appendLeaves(argv.tree, [leaf], options);
-    await printChange(
-      change.catch((thrown) => Promise.reject(refusalOf(thrown, argv))),
-      argv,
-      context,
+    await applyChange(argv, context, (options) =>
+      context.client
+        .appendLeaves(argv.tree, [leaf], { ...options, ...declared })
+        .catch((thrown) => Promise.reject(refusalOf(thrown, argv))),
     );
     warnOfUnhashed(before, context.terminal);
   },
@@ -69,7 +70,6 @@ export const update = gatewayCommand(
   async (argv, context) => {
     const { client, terminal } = context;
     const { tree, index, key, value = '1' } = argv;
-    const options = changeOptions(argv);
     const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates, context);
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseTreeValue(value, '--value', 'invalid_entry') });
@@ -80,9 +80,11 @@ export const update = gatewayCommand(
     const refuse = (thrown: unknown) => Promise.reject(refusalOf(thrown, argv, rows));
     if (rows.some((row) => 'leaf' in row)) {
       const updates = (rows as Update[]).map(({ leaf_index, leaf }) => ({ leaf_index, leaf }));
-      const declared = { ...options, ...leafOptions(argv, member?.rowLength), report_replaced: true };
+      const declared = { ...leafOptions(argv, member?.rowLength), report_replaced: true };
       const before = await treeBeforeRow(argv, context);
-      const updated = await printChange(client.updateLeaves(tree, updates, declared).catch(refuse), argv, context);
+      const updated = await applyChange(argv, context, (options) =>
+        client.updateLeaves(tree, updates, { ...options, ...declared }).catch(refuse),
+      );
       warnOfUnhashed(before, terminal);
       return warnOfRemaining(updated, terminal);
     }
@@ -90,16 +92,16 @@ export const update = gatewayCommand(
       throw usageError('--row-length applies to leaves, but the change has the entries of a sparse tree', 'row-length');
     }
     const set = (rows as EntryUpdate[]).map(({ key, value }) => ({ key, value }));
-    const changeEntries = () => client.changeEntries(tree, { set }, options).catch(refuse);
-    const changed =
+    const changeEntries = (options: ChangeOptions) => client.changeEntries(tree, { set }, options).catch(refuse);
+    await applyChange(argv, context, (options) =>
       rows.length > 0
-        ? changeEntries()
+        ? changeEntries(options)
         : client.updateLeaves(tree, [], options).catch((error) => {
             // A change of only the cursor fits both kinds, and reading the kind first would need the read scope.
-            if (error?.code === 'wrong_tree_kind') return changeEntries();
+            if (error?.code === 'wrong_tree_kind') return changeEntries(options);
             throw error;
-          });
-    await printChange(changed, argv, context);
+          }),
+    );
   },
 );
 
@@ -122,16 +124,17 @@ export const remove = gatewayCommand(
   async (argv, context) => {
     const { client } = context;
     const { tree, index, key } = argv;
-    const options = changeOptions(argv);
     if ((argv.leaf ?? argv.row) !== undefined) {
-      const removal = withMember(argv, context, (leaf) => client.removeMembers(tree, [{ leaf }], options));
-      await printChange(removal, argv, context);
+      await applyChange(argv, context, (options) =>
+        withMember(argv, context, (leaf) => client.removeMembers(tree, [{ leaf }], options)),
+      );
       return;
     }
     if (index !== undefined) {
       const indices = parseIndices(index, 'index', UPDATES_MAX);
-      const removal = client.removeLeaves(tree, indices, { ...options, report_replaced: true });
-      return warnOfRemaining(await printChange(removal, argv, context), context.terminal);
+      const remove = (options: ChangeOptions) =>
+        client.removeLeaves(tree, indices, { ...options, report_replaced: true });
+      return warnOfRemaining(await applyChange(argv, context, remove), context.terminal);
     }
     if (key === undefined) throw usageError('specify --leaf, --row, --index or --key (see zkraft trees remove --help)');
     const parse = (text: string, i: number) => parseTreeValue(text.trim(), `key ${i + 1} of --key`, 'invalid_entry');
@@ -145,8 +148,9 @@ export const remove = gatewayCommand(
     }
     // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
     const before = await client.getTree(tree, { retriesMax: 0 }).catch(() => undefined);
-    const change = client.changeEntries(tree, { delete: keys }, options);
-    const { version, size } = await printChange(change, argv, context);
+    const { version, size } = await applyChange(argv, context, (options) =>
+      client.changeEntries(tree, { delete: keys }, options),
+    );
     const absent = before?.version === version - 1 ? keys.length - (before.size - size) : 0;
     if (absent > 0) context.terminal.warn(`the tree did not have ${absent} of the ${plural(keys.length, 'key')}.`);
   },
@@ -162,8 +166,7 @@ export const truncate = gatewayCommand(
       .example('$0 trees truncate members --count 2', 'Drop the last two leaves'),
   async (argv, context) => {
     const count = integerFlag(argv, 'count') as number;
-    const change = context.client.truncateTree(argv.tree, count, changeOptions(argv));
-    await printChange(change, argv, context);
+    await applyChange(argv, context, (options) => context.client.truncateTree(argv.tree, count, options));
   },
 );
 
@@ -174,7 +177,6 @@ export const rollback = gatewayCommand(
     treeArgument(yargs)
       .option('to-version', stringOption('The version to restore'))
       .option('tag', { ...stringOption('Restore the version that has this tag'), conflicts: 'to-version' })
-      .option('yes', { type: 'boolean', describe: 'Restore removed members or earlier entries without confirmation' })
       .check((argv) => {
         if ((argv['to-version'] ?? argv.tag) !== undefined) return true;
         throw usageError('specify --to-version or --tag (see zkraft trees rollback --help)', 'to-version');
@@ -182,50 +184,14 @@ export const rollback = gatewayCommand(
       .options(CHANGE_OPTIONS)
       .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
   async (argv, context) => {
-    const to = integerFlag(argv, 'to-version') ?? { tag: argv.tag as string };
-    const options = changeOptions(argv);
-    const change = argv.yes
-      ? context.client.rollbackTree(argv.tree, to, { ...options, restore_members: true })
-      : rollBackWithConsent(argv.tree, to, options, context);
-    await printChange(change, argv, context);
+    const version = integerFlag(argv, 'to-version');
+    const tag = argv.tag as string;
+    // The tag could move while the user is asked.
+    await applyChange(argv, context, (options, asked) =>
+      context.client.rollbackTree(argv.tree, version ?? asked?.tags[tag] ?? { tag }, options),
+    );
   },
 );
-
-/** Rolls a tree back. If that would restore a member, asks at a terminal, and otherwise rejects. */
-async function rollBackWithConsent(
-  name: string,
-  to: number | { readonly tag: string },
-  options: ChangeOptions,
-  context: GatewayContext,
-): Promise<Tree> {
-  const { client } = context;
-  const { isTTY } = process.stdin;
-  // The answer covers only the versions about which the user is asked. Reading those needs the read scope.
-  const asked = isTTY ? await client.getTree(name).catch(() => undefined) : undefined;
-  try {
-    return await client.rollbackTree(name, to, options);
-  } catch (thrown) {
-    const { code, problem } = ZkraftError.from(thrown);
-    if (code !== 'rollback_restores_members') throw thrown;
-    if (!isTTY)
-      throw new ZkraftError(code, problem, { field: 'yes', remedy: 'to confirm that, add --yes', cause: thrown });
-    if (!(await confirm([`${problem}.`, 'Roll the tree back?'], context)))
-      throw new ZkraftError('cancelled', 'the rollback was not confirmed, so nothing was changed');
-  }
-  const target = typeof to === 'number' ? to : (asked?.tags[to.tag] ?? to);
-  const expected = options.expected_version ?? asked?.version;
-  return await client.rollbackTree(name, target, { ...options, expected_version: expected, restore_members: true });
-}
-
-function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>) {
-  return {
-    expected_version: integerFlag(argv, 'expected-version'),
-    expected_root: argv['expected-root'],
-    resulting_root: argv['resulting-root'],
-    cursor: argv.cursor,
-    idempotencyKey: argv['idempotency-key'],
-  };
-}
 
 /** Returns the options of a change that writes leaves. `hashed` is the length of the row that the command has hashed. */
 const leafOptions = (
@@ -244,13 +210,26 @@ async function treeBeforeRow(
   return row === undefined ? undefined : await client.getTree(tree, { retriesMax: 0 }).catch(() => undefined);
 }
 
-/** Prints and returns the version that a change created. With a repeated idempotency key, that can be a past version. */
-async function printChange(
-  change: Promise<Tree>,
-  argv: { readonly 'idempotency-key': string | undefined },
-  { client, terminal }: GatewayContext,
+type ChangeArgs = Parameters<typeof withConsent>[0] &
+  Record<Exclude<keyof typeof CHANGE_OPTIONS, 'yes'>, string | undefined>;
+
+/** Makes a change, and prints and returns the version that it created. With a repeated idempotency key, that can be a past version. */
+async function applyChange(
+  argv: ChangeArgs,
+  context: GatewayContext,
+  change: (options: ChangeOptions, asked?: Tree) => Promise<Tree>,
 ): Promise<Tree> {
-  const tree = await change;
+  const { client, terminal } = context;
+  const expected = integerFlag(argv, 'expected-version');
+  const options = {
+    expected_root: argv['expected-root'],
+    resulting_root: argv['resulting-root'],
+    cursor: argv.cursor,
+    idempotencyKey: argv['idempotency-key'],
+  };
+  const tree = await withConsent(argv, context, (consent, asked) =>
+    change({ ...options, ...consent, expected_version: expected ?? asked?.version }, asked),
+  );
   printTree(terminal, tree);
   if (argv['idempotency-key'] === undefined) return tree;
   // The change has succeeded, so skip the check if the tree cannot be read, as without the read scope.

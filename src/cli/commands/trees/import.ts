@@ -1,6 +1,7 @@
 /** `zkraft trees import`: stores a file of leaves or entries in a tree. The parsers of such files are in src/common/inputs. */
 import type { ImportOptions, SyncChanges, SyncResult, Tree } from '../../../client/index.ts';
 import {
+  describeConcerns,
   FLAG_WORDING,
   type LeafReader,
   rollbackCommand,
@@ -44,7 +45,10 @@ export const importFile = gatewayCommand(
         describe: "Sync to the file's order, even if members move",
         implies: 'sync',
       })
-      .option('yes', { type: 'boolean', describe: 'Change, remove or restore members without asking' })
+      .option('yes', {
+        type: 'boolean',
+        describe: 'Change, remove or restore members, or reuse indices, without asking',
+      })
       .option('row-length', {
         ...ROW_LENGTH_OPTION,
         conflicts: 'hash-columns',
@@ -102,7 +106,9 @@ export const importFile = gatewayCommand(
       mode.startsWith('start') && argv['index-column'] !== undefined
         ? `renumber its rows to continue the tree, and add --${mode}. `
         : `run:\n  ${importCommand(args, mode)}${argv.sync && argv.yes ? ' --yes' : ''}\n`;
-    const modes = MODE_FLAGS.filter((flag) => argv[flag]);
+    const modes: string[] = MODE_FLAGS.filter((flag) => argv[flag]);
+    const start = integerFlag(argv, 'start') ?? 0;
+    if (start > 0) modes.push(`start ${start}`);
     const confirmed = importCommand(args, [...modes, 'yes'].join(' --'));
     let latest: Tree | undefined;
     let lastFailure: string | undefined;
@@ -110,8 +116,11 @@ export const importFile = gatewayCommand(
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
-      wording: { ...FLAG_WORDING, rerun },
-      confirm: (changes) => argv.yes || confirmChanges(changes, confirmed, context),
+      wording: { ...FLAG_WORDING, rerun, consenting: `to confirm that, run:\n  ${confirmed}\n` },
+      restore_members: argv.yes,
+      reuse_positions: argv.yes,
+      confirm: (changes) =>
+        argv.yes || confirmChanges(changes, argv.sync ? 'the sync' : 'the import', confirmed, context),
       signal,
       onFailure({ problem }) {
         if (problem !== lastFailure) terminal.warn(`${problem}. Retrying.`);
@@ -123,7 +132,6 @@ export const importFile = gatewayCommand(
         report('Importing', imported, count);
       },
     };
-    const start = integerFlag(argv, 'start') ?? 0;
     const appendLeavesMax = integerFlag(argv, 'append-size');
     const importing =
       unit === 'entries'
@@ -194,9 +202,14 @@ function changeLines(changes: SyncChanges): string[] {
 }
 
 /** Asks on the terminal. Without one, throws an error with the `confirmed` command. */
-async function confirmChanges(changes: SyncChanges, confirmed: string, context: GatewayContext): Promise<boolean> {
+async function confirmChanges(
+  changes: SyncChanges,
+  subject: string,
+  confirmed: string,
+  context: GatewayContext,
+): Promise<boolean> {
   const reason = changes.may_restore
-    ? 'members were removed from this tree or replaced, so check that the added rows do not come from an old file.'
+    ? `${describeConcerns(subject, changes)}. Check that the file is current.`
     : 'the sync does more than add rows.';
   const lines = [reason, ...changeLines(changes)];
   if (!process.stdin.isTTY)

@@ -4,6 +4,7 @@ import { parseDepth } from '../../framework/numbers.ts';
 import { PAGE_OPTIONS, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { withConsent } from './consent.ts';
 import { CIRCUITS_OPTION, tagOption, treeArgument } from './flags.ts';
 import { cursorText, printTree, rootText, tagsText, transitionText, warnOfMissingKeys } from './output.ts';
 
@@ -153,9 +154,15 @@ export const setCircuits = gatewayCommand(
 export const deleteTree = gatewayCommand(
   'rm <tree>',
   'Delete a tree and all its versions',
-  (yargs) => treeArgument(yargs).example('$0 trees rm members', 'Delete the tree; earlier backups still contain it'),
-  async ({ tree }, { client, terminal }) => {
-    await client.deleteTree(tree);
-    terminal.result({ success: true, tree }, [`Deleted tree ${tree}.`]);
+  (yargs) =>
+    treeArgument(yargs)
+      .option('yes', { type: 'boolean', describe: 'Delete a tree that has tags without asking' })
+      .example('$0 trees rm members', 'Delete the tree; earlier backups still contain it'),
+  async (argv, context) => {
+    const { tree } = argv;
+    await withConsent(argv, context, ({ delete_tagged }, asked) =>
+      context.client.deleteTree(asked?.tree_id ?? tree, { delete_tagged, expected_version: asked?.version }),
+    );
+    context.terminal.result({ success: true, tree }, [`Deleted tree ${tree}.`]);
   },
 );

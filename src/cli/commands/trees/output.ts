@@ -38,6 +38,9 @@ export const treeLines = (tree: Changed): string[] =>
     ['Root', rootText(tree.root)],
     ...(tagsText(tree) ? [['Tags', tagsText(tree)]] : []),
     ...(tree.sync_base === undefined ? [] : [['Sync', `unfinished; the last complete version is ${tree.sync_base}`]]),
+    ...(tree.departures === 'unknown'
+      ? [['Departures', 'unknown before an upgrade, so imports of new members ask']]
+      : []),
     ...(tree.cursor === null ? [] : [['Cursor', cursorText(tree)]]),
     ...(tree.prove_transitions ? [['Transition', transitionText(tree) || 'none for this version']] : []),
     ...(tree.circuit_versions ?? []).map((digest) => ['Circuit', digest]),
