@@ -537,8 +537,8 @@ describe('an exporter', () => {
       await until(() => retries.length > 0);
       const second = await client.appendLeaves(id, [5n]);
       await client.updateLeaves(id, [], { cursor: 'only' });
-      await client.appendLeaves(id, [6n], { syncing: true });
-      const last = await client.appendLeaves(id, [7n], { syncing: false });
+      const { version, sync_base } = await client.appendLeaves(id, [6n], { syncing: true });
+      const last = await client.appendLeaves(id, [7n], { syncing: false, sync_base, expected_version: version });
       isDown = false;
       await until(() => versions.includes(last.version));
       assert.deepEqual([versions, retries[0]], [[1, 2, 5], 'gateway_unavailable']);

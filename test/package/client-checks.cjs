@@ -31,6 +31,7 @@ async function checkTrees(client) {
   assert.equal((await collect(client.treeLeaves(name))).join(), '0,2,5');
   assert.deepEqual([...(await client.removeMembers(name, [{ leaf: 5n }])).removed_indices], [2]);
   assert.equal((await client.treePath(name, 0, { version })).leaf, '1');
+  assert.equal((await client.previewChange(name, { leaves: [5n] })).returning_members, 1);
   await client.tagTree(name, 'live', { version });
   const { root } = await client.rollbackTree(name, { tag: 'live' }, { restore_members: true });
   await client.untagTree(name, 'live');

@@ -1,12 +1,6 @@
 /** The errors for a source that does not fit its tree, with remedies in the caller's wording. */
 import { plural, ZkraftError } from '../../common/core/index.ts';
-import {
-  describeConcerns,
-  ignoringStated,
-  type OpenLeaves,
-  rollbackCommand,
-  type Wording,
-} from '../../common/inputs/core.ts';
+import { ignoringStated, type OpenLeaves, rollbackCommand, type Wording } from '../../common/inputs/core.ts';
 import type { NewTree, Tree } from '../api-types.ts';
 import type { RowChanges } from './comparison.ts';
 
@@ -64,18 +58,6 @@ export function movesMembers({ added, changed, moved, removed }: RowChanges, { r
     `to give the tree the order of the source, ${rerun('sync --move-members')}`,
   ]);
   return new ZkraftError('invalid_request', [problem], { field: 'keepPositions', remedy });
-}
-
-/** Returns the error for a step that the gateway has refused for lack of consent. Later steps could add to its counts. */
-export function unconsented(error: ZkraftError, subject: string, wording: Wording | undefined): ZkraftError {
-  const { code, field, details } = error;
-  const remedy = wording?.consenting ?? 'if you want that, set restore_members and reuse_positions in the options';
-  return new ZkraftError(code, [describeConcerns(`a step of ${subject}`, details)], {
-    field,
-    details,
-    remedy,
-    cause: error,
-  });
 }
 
 /** Returns the error for leaves that the gateway has refused, because they are not declared as hashes of rows. */

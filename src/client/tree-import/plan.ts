@@ -4,11 +4,16 @@
  * resumable. If a proxy or the gateway refuses a change as too large, that change and all later ones are sent in halves.
  */
 import { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
-import { type Consent, lacksConsent, rollbackCommand } from '../../common/inputs/core.ts';
+import {
+  type Consent,
+  describeConcerns,
+  lacksConsent,
+  rollbackCommand,
+  type Wording,
+} from '../../common/inputs/core.ts';
 import type { Tree } from '../api-types.ts';
 import { callOptions } from '../transport/transport.ts';
 import type { CallOptions, ChangeOptions, EntryImportOptions, TreeClient } from '../types.ts';
-import { unconsented } from './advice.ts';
 
 /** Maximum number of times that one change is sent again because another client has changed the tree. */
 const CONFLICTS_MAX = 20;
@@ -158,6 +163,18 @@ export async function runPlan(client: TreeClient, first: Tree, plan: Plan, optio
     const remedy = FOREIGN.includes(failure.code) ? undefined : `abandon the ${noun} with ${command}`;
     throw withOutcome(error, `The rollback to version ${base} failed with ${failure.code}`, remedy);
   }
+}
+
+/** Returns the error for a step that the gateway has refused for lack of consent. Later steps could add to its counts. */
+function unconsented(error: ZkraftError, subject: string, wording: Wording | undefined): ZkraftError {
+  const { code, field, details } = error;
+  const remedy = wording?.consenting ?? 'if you want that, set restore_members and reuse_positions in the options';
+  return new ZkraftError(code, [describeConcerns(`a step of ${subject}`, details)], {
+    field,
+    details,
+    remedy,
+    cause: error,
+  });
 }
 
 /** The gateway has not checked the root if no change was needed. */
