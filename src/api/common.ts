@@ -207,6 +207,8 @@ const errorDetails = Type.Partial(
     leaf_indices: Type.Array(Type.Integer(), {
       description: 'with the leaves scope, two positions of a duplicate; the change or the sync writes the second',
     }),
+    returning_members: Type.Integer({ description: 'number of members for which the change lacks restore_members' }),
+    reused_positions: Type.Integer({ description: 'number of indices for which the change lacks reuse_positions' }),
     conflict: Type.String({ description: 'the other field with which the field disagrees' }),
     rejected_items: Type.Array(Type.Object({ position: Type.Integer(), code: Type.String() }), {
       description: 'every rejected item of a batch, by ascending position from 0; the error is that of the first one',

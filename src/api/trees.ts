@@ -45,8 +45,14 @@ export const ENTRIES_LIMIT = {
 export const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
 const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
 const SYNCING =
-  'true for each change of a sync but the last, and false for the last; the versions in between have no paths, and accept only a rollback or a change with this field';
-const ROW_LENGTH = `declares that the leaves are hashes of rows of this many values, 1 to ${POSEIDON_INPUTS_MAX}; a tree with a row_length accepts no leaf but the zero value without it, and only an update or a truncation with syncing can replace that length`;
+  'true for each change of a sync but the last, and false for the last; the versions in between have no paths, and accept only a rollback or the next step. In any other change, false means the same as no value';
+const SYNC_BASE =
+  'the sync_base of the tree; required, with syncing and expected_version, in each step that continues or ends a sync';
+const RESTORE_MEMBERS =
+  'must be true if the change would bring back a leaf or a key that has left a complete version, or if a rollback would change the entries of a sparse tree; each step of a sync needs it for itself';
+const REUSE_POSITIONS =
+  'must be true if an append would fill an index that held another member in a complete version, or if an update within a sync would do that to a leaf which the sync has appended';
+const ROW_LENGTH = `declares that the leaves are hashes of rows of this many values, 1 to ${POSEIDON_INPUTS_MAX}; a tree with a row_length accepts no leaf but the zero value without it, and only an update or a truncation within a sync of several steps can replace that length`;
 const ALLOW_DUPLICATES =
   'whether the result may have a leaf at more positions than before (default false); for a sync, the last change decides';
 const LEAF_INDEX = {
@@ -56,6 +62,7 @@ const LEAF_INDEX = {
 
 const digits = (options: { description: string }) => Type.String({ pattern: '^[0-9]{1,15}$', ...options });
 const optionalDigits = (description: string) => Type.Optional(digits({ description }));
+const queryFlag = (description: string) => Type.Optional(Type.Enum(['true', 'false'], { description }));
 const nullable = (description: string) => Type.Unsafe<string | null>({ type: ['string', 'null'], description });
 
 const kind = Type.Enum(['fixed', 'lean', 'sparse'], {
@@ -97,8 +104,11 @@ const changeOptions = {
     }),
   ),
   syncing: guard(Type.Boolean({ description: SYNCING })),
+  sync_base: guard(versionNumber(SYNC_BASE)),
   row_length: rowLength(ROW_LENGTH),
   allow_duplicates: Type.Optional(Type.Boolean({ description: ALLOW_DUPLICATES })),
+  restore_members: Type.Optional(Type.Boolean({ description: RESTORE_MEMBERS })),
+  reuse_positions: Type.Optional(Type.Boolean({ description: REUSE_POSITIONS })),
 };
 const SELECTED_VERSION = 'a retained version number (default: the current version)';
 const selectedVersion = optionalDigits(SELECTED_VERSION);
@@ -140,13 +150,19 @@ export const appendQuery = Type.Object(
   {
     ...changeOptions,
     expected_version: optionalDigits(EXPECTED_VERSION),
-    syncing: Type.Optional(Type.Enum(['true', 'false'], { description: SYNCING })),
-    allow_duplicates: Type.Optional(Type.Enum(['true', 'false'], { description: ALLOW_DUPLICATES })),
+    syncing: queryFlag(SYNCING),
+    sync_base: optionalDigits(SYNC_BASE),
+    allow_duplicates: queryFlag(ALLOW_DUPLICATES),
+    restore_members: queryFlag(RESTORE_MEMBERS),
+    reuse_positions: queryFlag(REUSE_POSITIONS),
     row_length: Type.Optional(Type.String({ pattern: '^([1-9]|1[0-6])$', description: ROW_LENGTH })),
   },
   closed,
 );
-export const deleteQuery = Type.Object({ expected_version: optionalDigits(EXPECTED_VERSION) }, closed);
+export const deleteQuery = Type.Object(
+  { expected_version: optionalDigits(EXPECTED_VERSION), delete_tagged: queryFlag('must be true if the tree has tags') },
+  closed,
+);
 export const pathQuery = Type.Object(
   { leaf_index: digits(LEAF_INDEX), version: selectedVersion, root: selectedRoot, tag: selectedTag },
   closed,
@@ -283,21 +299,26 @@ export const updateBody = Type.Object(
   { title: 'UpdateLeavesBody', ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
 );
 
+const entry = Type.Object({ key, value: element('a value', 'invalid_entry') }, { title: 'SparseEntry', ...closed });
+
 export const entriesBody = Type.Object(
   {
     set: Type.Optional(
-      Type.Array(
-        Type.Object({ key, value: element('a value', 'invalid_entry') }, { title: 'SparseEntry', ...closed }),
-        {
-          maxItems: UPDATES_MAX,
-          description: `objects of the form {key, value} to insert or replace; set and delete together have at most ${UPDATES_MAX} keys, all different`,
-        },
-      ),
+      Type.Array(entry, {
+        maxItems: UPDATES_MAX,
+        description: `objects of the form {key, value} to insert or replace; set and delete together have at most ${UPDATES_MAX} keys, all different`,
+      }),
     ),
     delete: Type.Optional(
       Type.Array(key, {
         maxItems: UPDATES_MAX,
         description: `up to ${UPDATES_MAX} keys to delete; an absent key is ignored`,
+      }),
+    ),
+    protect_values: Type.Optional(
+      Type.Boolean({
+        description:
+          'whether giving a key a value that it has lost also needs restore_members (default false); imports set it',
       }),
     ),
     ...changeOptions,
@@ -321,15 +342,39 @@ export const rollbackBody = Type.Object(
   {
     to_version: guard(versionNumber('the number of the retained version to restore, unless tag selects it')),
     tag: selectedTag,
-    restore_members: Type.Optional(
-      Type.Boolean({
-        description:
-          'must be true if the rollback would bring back a removed or replaced member, or change the entries of a sparse tree; an unfinished sync does not count',
-      }),
-    ),
     ...changeOptions,
   },
   { title: 'RollbackBody', ...closed, examples: [{ to_version: 1 }] },
+);
+
+export const PREVIEW_LIMIT = {
+  rule: `a preview may have ${JSON_LEAVES_MAX} leaves or ${UPDATES_MAX} entries`,
+  remedy: 'split the list into several requests',
+};
+export const previewBody = Type.Object(
+  {
+    leaves: Type.Optional(
+      Type.Array(leaf, {
+        maxItems: JSON_LEAVES_MAX,
+        'x-error-code': 'invalid_leaves',
+        description: `up to ${JSON_LEAVES_MAX} leaves that a change would write`,
+      }),
+    ),
+    start: guard(
+      Type.Integer({
+        minimum: 0,
+        maximum: TREE_LEAVES_MAX,
+        description: 'the index from which the leaves would be appended; omit it for the leaves of updates',
+      }),
+    ),
+    set: Type.Optional(
+      Type.Array(entry, {
+        maxItems: UPDATES_MAX,
+        description: `instead of leaves, up to ${UPDATES_MAX} entries that a change with protect_values would set`,
+      }),
+    ),
+  },
+  { title: 'PreviewBody', ...closed, examples: [{ leaves: ['11', '22'], start: 3 }] },
 );
 
 export const tagBody = Type.Object(
@@ -406,6 +451,10 @@ const tree = {
   oldest_version: Type.Integer({
     description: 'this version and all later ones are retained; an earlier one is retained only by a tag',
   }),
+  departures: Type.Enum(['none', 'recorded', 'unknown'], {
+    description:
+      'none if no member has ever left the tree, recorded if the gateway knows all that have, and unknown if some may have left in versions that were pruned before 1.0.0-rc.6',
+  }),
   storage_bytes: Type.Integer({ description: 'bytes that the tree counts against server.storage_bytes_max' }),
   created_at: time('time at which the tree was created'),
 };
@@ -474,6 +523,14 @@ export const treesResponse = successResponse(
     next_cursor: nextCursor,
   },
   { title: 'TreePage' },
+);
+export const previewResponse = successResponse(
+  'The consent that the change would need.',
+  {
+    returning_members: Type.Integer({ description: 'number of members that would need restore_members' }),
+    reused_positions: Type.Integer({ description: 'number of indices that would need reuse_positions' }),
+  },
+  { title: 'ChangePreview' },
 );
 export const deleteResponse = successResponse('The tree was deleted.', { tree_id: treeId });
 export const untagResponse = successResponse('The tag was deleted.', { tree_id: treeId });

@@ -1945,6 +1945,11 @@ export interface ChangeEntriesBody {
   set?: readonly SparseEntry[];
   /** Up to 4096 keys to delete; an absent key is ignored. */
   delete?: readonly FieldElement[];
+  /**
+   * Whether giving a key a value that it has lost also needs restore_members (default false); imports set
+   * it.
+   */
+  protect_values?: boolean;
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
   /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
@@ -1961,13 +1966,19 @@ export interface ChangeEntriesBody {
   cursor?: string;
   /**
    * True for each change of a sync but the last, and false for the last; the versions in between have no
-   * paths, and accept only a rollback or a change with this field.
+   * paths, and accept only a rollback or the next step. In any other change, false means the same as no
+   * value.
    */
   syncing?: boolean;
   /**
+   * The sync_base of the tree; required, with syncing and expected_version, in each step that continues or
+   * ends a sync.
+   */
+  sync_base?: number;
+  /**
    * Declares that the leaves are hashes of rows of this many values, 1 to 16; a tree with a row_length
-   * accepts no leaf but the zero value without it, and only an update or a truncation with syncing can
-   * replace that length.
+   * accepts no leaf but the zero value without it, and only an update or a truncation within a sync of
+   * several steps can replace that length.
    */
   row_length?: number;
   /**
@@ -1975,6 +1986,16 @@ export interface ChangeEntriesBody {
    * change decides.
    */
   allow_duplicates?: boolean;
+  /**
+   * Must be true if the change would bring back a leaf or a key that has left a complete version, or if a
+   * rollback would change the entries of a sparse tree; each step of a sync needs it for itself.
+   */
+  restore_members?: boolean;
+  /**
+   * Must be true if an append would fill an index that held another member in a complete version, or if an
+   * update within a sync would do that to a leaf which the sync has appended.
+   */
+  reuse_positions?: boolean;
 }
 
 export interface SparseEntry {
@@ -2053,16 +2074,31 @@ export type SparsePath = LookupResultFields & {
   fnc: number;
 };
 
+export interface PreviewBody {
+  /** Up to 32768 leaves that a change would write. */
+  leaves?: readonly FieldElement[];
+  /** The index from which the leaves would be appended; omit it for the leaves of updates. */
+  start?: number;
+  /** Instead of leaves, up to 4096 entries that a change with protect_values would set. */
+  set?: readonly SparseEntry[];
+}
+
+/** The consent that the change would need. */
+export interface ChangePreview {
+  success: true;
+  /** Number of members that would need restore_members. */
+  returning_members: number;
+  /** Number of indices that would need reuse_positions. */
+  reused_positions: number;
+  /** X-Request-ID, as in the logs. */
+  request_id: string;
+}
+
 export interface RollbackBody {
   /** The number of the retained version to restore, unless tag selects it. */
   to_version?: number;
   /** A tag of the tree, which selects the version that it names. */
   tag?: string;
-  /**
-   * Must be true if the rollback would bring back a removed or replaced member, or change the entries of a
-   * sparse tree; an unfinished sync does not count.
-   */
-  restore_members?: boolean;
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
   /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
@@ -2079,13 +2115,19 @@ export interface RollbackBody {
   cursor?: string;
   /**
    * True for each change of a sync but the last, and false for the last; the versions in between have no
-   * paths, and accept only a rollback or a change with this field.
+   * paths, and accept only a rollback or the next step. In any other change, false means the same as no
+   * value.
    */
   syncing?: boolean;
   /**
+   * The sync_base of the tree; required, with syncing and expected_version, in each step that continues or
+   * ends a sync.
+   */
+  sync_base?: number;
+  /**
    * Declares that the leaves are hashes of rows of this many values, 1 to 16; a tree with a row_length
-   * accepts no leaf but the zero value without it, and only an update or a truncation with syncing can
-   * replace that length.
+   * accepts no leaf but the zero value without it, and only an update or a truncation within a sync of
+   * several steps can replace that length.
    */
   row_length?: number;
   /**
@@ -2093,6 +2135,16 @@ export interface RollbackBody {
    * change decides.
    */
   allow_duplicates?: boolean;
+  /**
+   * Must be true if the change would bring back a leaf or a key that has left a complete version, or if a
+   * rollback would change the entries of a sparse tree; each step of a sync needs it for itself.
+   */
+  restore_members?: boolean;
+  /**
+   * Must be true if an append would fill an index that held another member in a complete version, or if an
+   * update within a sync would do that to a leaf which the sync has appended.
+   */
+  reuse_positions?: boolean;
 }
 
 export interface TagBody {
@@ -2177,6 +2229,11 @@ export interface Tree {
   tags: Readonly<Record<string, number>>;
   /** This version and all later ones are retained; an earlier one is retained only by a tag. */
   oldest_version: number;
+  /**
+   * None if no member has ever left the tree, recorded if the gateway knows all that have, and unknown if
+   * some may have left in versions that were pruned before 1.0.0-rc.6.
+   */
+  departures: 'none' | 'recorded' | 'unknown';
   /** Bytes that the tree counts against server.storage_bytes_max. */
   storage_bytes: number;
   /** Time at which the tree was created (UTC). */
@@ -2209,13 +2266,19 @@ export interface UpdateLeavesBody {
   cursor?: string;
   /**
    * True for each change of a sync but the last, and false for the last; the versions in between have no
-   * paths, and accept only a rollback or a change with this field.
+   * paths, and accept only a rollback or the next step. In any other change, false means the same as no
+   * value.
    */
   syncing?: boolean;
   /**
+   * The sync_base of the tree; required, with syncing and expected_version, in each step that continues or
+   * ends a sync.
+   */
+  sync_base?: number;
+  /**
    * Declares that the leaves are hashes of rows of this many values, 1 to 16; a tree with a row_length
-   * accepts no leaf but the zero value without it, and only an update or a truncation with syncing can
-   * replace that length.
+   * accepts no leaf but the zero value without it, and only an update or a truncation within a sync of
+   * several steps can replace that length.
    */
   row_length?: number;
   /**
@@ -2223,6 +2286,16 @@ export interface UpdateLeavesBody {
    * change decides.
    */
   allow_duplicates?: boolean;
+  /**
+   * Must be true if the change would bring back a leaf or a key that has left a complete version, or if a
+   * rollback would change the entries of a sparse tree; each step of a sync needs it for itself.
+   */
+  restore_members?: boolean;
+  /**
+   * Must be true if an append would fill an index that held another member in a complete version, or if an
+   * update within a sync would do that to a leaf which the sync has appended.
+   */
+  reuse_positions?: boolean;
 }
 
 export interface LeafUpdate {

@@ -227,7 +227,8 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     // Checking a large file takes minutes, which must not delay the other operations.
     void runMaintenance({ byAge: {}, others: { check_files: checkFile } }, maintenance);
     const countMembers = () => options.trees.countMembers({ logger: options.logger, signal: app.closing });
-    void runMaintenance({ byAge: {}, others: { count_members: countMembers } }, { ...maintenance, firstDelayMs: 0 });
+    const upgrades = { count_members: countMembers, derive_records: () => options.trees.deriveRecords() };
+    void runMaintenance({ byAge: {}, others: upgrades }, { ...maintenance, firstDelayMs: 0 });
     // Without requests, only this check logs the start and the end of an outage. A blocked cleanup must not delay it.
     const checkSubmissions = () => checks.checkSubmissions().then(() => false);
     void runMaintenance({ byAge: {}, others: { check_submissions: checkSubmissions } }, maintenance);

@@ -102,8 +102,10 @@ export {
 export {
   changeEntries,
   type EntryChanges,
+  entriesOnlyIn,
   lookupKeys,
   readEntries,
+  readValues,
   type SparseEntry,
 } from './trees/sparse.ts';
 export type { MemoryMeter } from './trees/sparse-pages.ts';

@@ -71,7 +71,7 @@ export type StorageColumns = Record<keyof StorageUsage, string | null>;
 /** Builds a query for the one row that `storageOf` converts. */
 export const storageQuery = (owner: Sql) => sql<StorageColumns>`
   SELECT sum(task_bytes) AS task_bytes, sum(log_bytes) AS log_bytes,
-    (SELECT sum(storage_bytes) FROM trees WHERE trees.owner = ${owner}) AS tree_bytes,
+    (SELECT sum(storage_bytes + departure_bytes) FROM trees WHERE trees.owner = ${owner}) AS tree_bytes,
     (SELECT sum(bytes) FROM (${ownerFiles(owner)}) AS files) AS file_bytes
   FROM owner_storage WHERE owner_storage.owner = ${owner}`;
 

@@ -276,9 +276,21 @@ export const ERROR_TABLE = {
     'The tree has unfinished tasks.',
     'wait for the tasks or cancel them before deleting the tree',
   ),
+  tree_has_tags: wrongState(
+    'The tree has tags, whose versions could no longer be proved. Nothing was deleted.',
+    'if you want that, set delete_tagged (--yes)',
+  ),
   duplicate_leaf: wrongState(
     'The change, the import or the sync would give a member another position in the tree. Nothing was changed.',
     'leave out the repeated leaf or, to store it twice, set allow_duplicates (--allow-duplicates)',
+  ),
+  change_restores_members: wrongState(
+    'The change would bring back a leaf or a key that has left the tree. Nothing was changed.',
+    'if you want that, set restore_members (--yes)',
+  ),
+  change_reuses_positions: wrongState(
+    'The append would fill an index that held another member. Nothing was changed.',
+    'if you want that, set reuse_positions (--yes)',
   ),
   rollback_restores_members: wrongState(
     'The rollback would bring back a removed or replaced member, or change the entries of a sparse tree. Nothing was changed.',

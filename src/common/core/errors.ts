@@ -36,6 +36,10 @@ export interface ErrorDetails {
   readonly conflict?: string;
   /** `duplicate_leaf`, with the `leaves` scope: two positions of the leaf. The change or the sync writes the second. */
   readonly leaf_indices?: readonly number[];
+  /** `change_restores_members`, `change_reuses_positions`: the number of members that would return without consent. */
+  readonly returning_members?: number;
+  /** `change_restores_members`, `change_reuses_positions`: the number of indices that would be reused without consent. */
+  readonly reused_positions?: number;
   /** `worker_quarantined`: the worker ID or the identity that an operator must release. */
   readonly worker?: string;
   /** `rate_limited`: the requests per second that the rate limit allows. Absent if another limit was reached. */
@@ -73,6 +77,8 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   given: isCount,
   position: isCount,
   refused_bytes: isCount,
+  returning_members: isCount,
+  reused_positions: isCount,
   rate: (value) => typeof value === 'number' && value >= 0.01 && value <= 1e9,
   reason: (value) => REASONS.some((reason) => reason === value),
   leaf_indices: (value) => Array.isArray(value) && value.length === 2 && value.every(isCount),

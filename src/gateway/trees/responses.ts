@@ -22,6 +22,11 @@ function describeState(request: FastifyRequest, state: ListedTree | TreeVersion)
   };
 }
 
+function departuresOf({ hasUnknownDepartures, isRecordDerived, departureBytes }: ListedTree) {
+  if (hasUnknownDepartures) return 'unknown' as const;
+  return isRecordDerived && departureBytes === 0 ? ('none' as const) : ('recorded' as const);
+}
+
 export const describeTree = (request: FastifyRequest, tree: ListedTree) => ({
   tree_id: tree.id,
   name: tree.name,
@@ -33,7 +38,8 @@ export const describeTree = (request: FastifyRequest, tree: ListedTree) => ({
   ...describeState(request, tree),
   tags: tree.tags,
   oldest_version: tree.oldestVersion,
-  storage_bytes: tree.storageBytes,
+  departures: departuresOf(tree),
+  storage_bytes: tree.storageBytes + tree.departureBytes,
   created_at: tree.createdAt.toISOString(),
 });
 

@@ -24,7 +24,7 @@ import {
   unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
-import { sparsePathToJson, type TreeHasher, treeShape } from '../../prover/internal.ts';
+import { type SparseEntry, sparsePathToJson, type TreeHasher, treeShape } from '../../prover/internal.ts';
 import {
   type ChangeOptions,
   type ChangeRequest,
@@ -106,6 +106,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
   'backlog_full',
   'proof_quota_exceeded',
 ];
+const CONSENT_ERRORS: readonly ErrorCode[] = ['change_restores_members', 'change_reuses_positions'];
 const VERSION_ERRORS: readonly ErrorCode[] = ['tree_not_found', 'tree_version_not_found'];
 const CONTENT_ERRORS: readonly ErrorCode[] = [...VERSION_ERRORS, 'wrong_tree_kind'];
 
@@ -157,7 +158,8 @@ function addWriteRoutes(
     request.admission.leaveSlot();
     const change = await read();
     const { type } = change;
-    const changesNothing = changeCount(change) === 0 && (change.cursor ?? change.syncing ?? change.rows) === undefined;
+    const changesNothing =
+      changeCount(change) === 0 && !change.syncing && (change.cursor ?? change.syncBase ?? change.rows) === undefined;
     if (type !== 'rollback' && type !== 'truncate' && changesNothing) {
       const [code, field, noun] = EMPTY_CHANGE['remove' in change ? 'remove' : type];
       throw new ZkraftError(code, `${field} is empty`, { field, remedy: `send at least one ${noun}, or a cursor` });
@@ -318,7 +320,7 @@ function addWriteRoutes(
           body: schemas.appendBody,
           response: {
             200: schemas.appendResponse,
-            ...errors(...CHANGE_ERRORS, 'invalid_leaves', 'tree_full', 'duplicate_leaf'),
+            ...errors(...CHANGE_ERRORS, ...CONSENT_ERRORS, 'invalid_leaves', 'tree_full', 'duplicate_leaf'),
           },
         },
       },
@@ -331,8 +333,11 @@ function addWriteRoutes(
           const options = optionsOf(json, {
             ...query,
             expected_version: numberOf(query.expected_version),
-            syncing: query.syncing && query.syncing === 'true',
-            allow_duplicates: query.allow_duplicates && query.allow_duplicates === 'true',
+            syncing: flagOf(query.syncing),
+            sync_base: numberOf(query.sync_base),
+            allow_duplicates: flagOf(query.allow_duplicates),
+            restore_members: flagOf(query.restore_members),
+            reuse_positions: flagOf(query.reuse_positions),
             row_length: numberOf(query.row_length),
           });
           const append = (leaves: Uint8Array) => ({ type: 'append' as const, ...options, leaves });
@@ -374,7 +379,7 @@ function addWriteRoutes(
         body: schemas.updateBody,
         response: {
           200: schemas.updateResponse,
-          ...errors(...CHANGE_ERRORS, 'invalid_leaf_index', 'leaf_not_found', 'duplicate_leaf'),
+          ...errors(...CHANGE_ERRORS, ...CONSENT_ERRORS, 'invalid_leaf_index', 'leaf_not_found', 'duplicate_leaf'),
         },
       },
     },
@@ -415,7 +420,10 @@ function addWriteRoutes(
         querystring: noQuery,
         headers: schemas.writeHeaders,
         body: schemas.entriesBody,
-        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'invalid_entry', 'key_collision', 'tree_full') },
+        response: {
+          200: changed,
+          ...errors(...CHANGE_ERRORS, 'change_restores_members', 'invalid_entry', 'key_collision', 'tree_full'),
+        },
       },
     },
     (request, reply) =>
@@ -425,15 +433,12 @@ function addWriteRoutes(
           const { rule, remedy } = schemas.ENTRIES_LIMIT;
           throw new ZkraftError('invalid_request', rule, { field: 'set', remedy });
         }
-        const parse = (text: string, field: string) => parseTreeValue(text, field, 'invalid_entry');
         return {
           type: 'entries',
           ...optionsOf(request.body),
-          set: set.map(({ key, value }, i) => ({
-            key: parse(key, `set[${i}].key`),
-            value: parse(value, `set[${i}].value`),
-          })),
-          delete: keys.map((key, i) => parse(key, `delete[${i}]`)),
+          protectValues: request.body.protect_values || undefined,
+          set: parseEntries(set),
+          delete: keys.map((key, i) => parseTreeValue(key, `delete[${i}]`, 'invalid_entry')),
         };
       }),
   );
@@ -484,16 +489,59 @@ function addWriteRoutes(
     },
     (request, reply) =>
       applyChange(request, reply, request.params.id, async () => {
-        const { to_version: toVersion, tag, restore_members: restores } = request.body;
-        const rollback = {
-          type: 'rollback' as const,
-          ...optionsOf(request.body),
-          restoreMembers: restores || undefined,
-        };
+        const { to_version: toVersion, tag } = request.body;
+        const rollback = { type: 'rollback' as const, ...optionsOf(request.body) };
         if (toVersion !== undefined && tag === undefined) return { ...rollback, toVersion };
         if (toVersion === undefined && tag !== undefined) return { ...rollback, tag };
         throw new ZkraftError('invalid_request', 'send exactly one of to_version and tag', { field: 'to_version' });
       }),
+  );
+
+  api.post(
+    '/trees/:id/preview',
+    {
+      config: { scope: 'leaves', listLimit: schemas.PREVIEW_LIMIT },
+      schema: {
+        operationId: 'previewChange',
+        summary: 'Count the members that a change would bring back, and the indices that it would reuse',
+        description:
+          'Compares the leaves or entries with the last complete version and with the record of those that have left. It changes nothing.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        body: schemas.previewBody,
+        response: {
+          200: schemas.previewResponse,
+          ...errors(
+            ...BODY_ERRORS,
+            'tree_not_found',
+            'tree_busy',
+            'wrong_tree_kind',
+            'invalid_leaf',
+            'invalid_leaves',
+            'invalid_entry',
+          ),
+        },
+      },
+    },
+    async (request) => {
+      const { leaves, start, set } = request.body;
+      if (set === undefined ? leaves === undefined : (leaves ?? start) !== undefined) {
+        throw new ZkraftError('invalid_request', 'send either leaves, with or without start, or set', {
+          field: 'leaves',
+        });
+      }
+      const id = await trees.idOf(request.owner, request.params.id);
+      request.admission.leaveSlot();
+      const indexOf = (position: number) => (start === undefined ? undefined : start + position);
+      const additions = leaves
+        ? { leaves: await readLeafArray(request, leaves), indexOf }
+        : { set: parseEntries(set ?? []), protectValues: true as const };
+      return successBody(
+        request,
+        await write(request, 'tree_writes', id, () => trees.preview(request.owner, id, additions)),
+      );
+    },
   );
 
   api.put(
@@ -562,14 +610,15 @@ function addWriteRoutes(
         querystring: schemas.deleteQuery,
         response: {
           200: schemas.deleteResponse,
-          ...errors('tree_not_found', 'tree_busy', 'tree_in_use', 'tree_version_conflict'),
+          ...errors('tree_not_found', 'tree_busy', 'tree_in_use', 'tree_has_tags', 'tree_version_conflict'),
         },
       },
     },
     async (request) => {
       const id = await trees.idOf(request.owner, request.params.id);
-      const expectedVersion = numberOf(request.query.expected_version);
-      await write(request, 'deletions', id, () => trees.delete(callerOf(request), id, expectedVersion));
+      const { expected_version: version, delete_tagged: tagged } = request.query;
+      const deletion = { expectedVersion: numberOf(version), deleteTagged: flagOf(tagged) };
+      await write(request, 'deletions', id, () => trees.delete(callerOf(request), id, deletion));
       request.log.info({ tree_id: id, owner: request.owner }, 'tree deleted');
       return successBody(request, { tree_id: id });
     },
@@ -806,17 +855,19 @@ function callerOf(request: FastifyRequest): TreeCaller {
 const numberOf = (digits: string | undefined): number | undefined =>
   digits === undefined ? undefined : Number(digits);
 
+const flagOf = (text: 'true' | 'false' | undefined): boolean | undefined => text && text === 'true';
+
+const parseEntries = (set: readonly Record<'key' | 'value', string>[]): SparseEntry[] =>
+  set.map(({ key, value }, i) => ({
+    key: parseTreeValue(key, `set[${i}].key`, 'invalid_entry'),
+    value: parseTreeValue(value, `set[${i}].value`, 'invalid_entry'),
+  }));
+
 const parseRoot = (root: string | undefined, field: string): bigint | undefined =>
   root === undefined ? undefined : parseElement(root, field, 'invalid_request');
 
-type OptionFields = Omit<
-  Static<typeof schemas.rollbackBody>,
-  'to_version' | 'expected_version' | 'syncing' | 'allow_duplicates'
-> & {
-  readonly allow_duplicates?: boolean | undefined;
-  readonly syncing?: boolean | undefined;
-  readonly expected_version?: number | undefined;
-};
+type BodyOptions = Omit<Static<typeof schemas.truncateBody>, 'count'>;
+type OptionFields = { readonly [Field in keyof BodyOptions]?: BodyOptions[Field] | undefined };
 
 /** Parses the options of a change. Each may be in the body, in the query, or in both if the values are equal. */
 function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOptions {
@@ -829,6 +880,8 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
   }
   const root = (field: 'expected_root' | 'resulting_root') =>
     agreed(field, (fields) => parseRoot(fields[field], field));
+  const consent = (field: 'allow_duplicates' | 'restore_members' | 'reuse_positions') =>
+    agreed(field, (fields) => fields[field]) || undefined;
   const cursor = agreed('cursor', (fields) => fields.cursor);
   // UTF-8 cannot represent an unpaired surrogate.
   if (cursor !== undefined && (Buffer.byteLength(cursor) > schemas.CURSOR_BYTES_MAX || /\p{Surrogate}/u.test(cursor))) {
@@ -843,6 +896,9 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
     resultingRoot: root('resulting_root'),
     cursor,
     syncing: agreed('syncing', (fields) => fields.syncing),
-    allowDuplicates: agreed('allow_duplicates', (fields) => fields.allow_duplicates) || undefined,
+    syncBase: agreed('sync_base', (fields) => fields.sync_base),
+    allowDuplicates: consent('allow_duplicates'),
+    restoreMembers: consent('restore_members'),
+    reusePositions: consent('reuse_positions'),
   };
 }

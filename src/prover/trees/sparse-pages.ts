@@ -119,6 +119,16 @@ function decode(bytes: Buffer, at: number, top: number): SparseNode {
   return node;
 }
 
+/** Yields the entries in a page. Its records follow each other without gaps, so this needs no other page. */
+export function* entriesIn(id: PageId, page: Uint8Array): Generator<SparseNode, void> {
+  const bytes = Buffer.from(page.buffer, page.byteOffset, page.length);
+  for (let at = id === 0 ? COUNTER_BYTES : 0; at < bytes.length; ) {
+    const node = new SparseNode(bytes, at);
+    if (node.isEntry) yield node;
+    at += headBytes(node);
+  }
+}
+
 /** Writes a node's record, and those below it in the same page. Returns the offset of their end. */
 function encode(node: SparseNode, target: Buffer, at: number): number {
   const end = at + headBytes(node);

@@ -11,12 +11,14 @@ import { ELEMENT_BYTES, invariant, readInteger, viewOf, writeInteger, ZkraftErro
 import { checkEntryCount } from '../../common/inputs/core.ts';
 import { unlessCancelled } from './block-hasher.ts';
 import type { PageReader, TreeChange } from './paged-tree.ts';
+import type { Pages } from './pages.ts';
 import type { SparsePath } from './path.ts';
 import { depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
 import {
   copyBytes,
   ENTRY_BYTES,
   ENTRY_LEVEL,
+  entriesIn,
   KEY_AT,
   type MemoryMeter,
   SparseNode,
@@ -40,6 +42,8 @@ export interface EntryChanges {
 
 /** Number of keys whose nodes a lookup holds at a time. */
 const LOOKUP_KEYS = 128;
+/** The same for a search that keeps no paths. */
+const VALUE_KEYS = 512;
 /** Estimated memory for a path's fields, for each of its levels, and for each sibling that is not 0. */
 const PATH_BYTES = { fields: 512, level: 8, sibling: 56 };
 
@@ -197,6 +201,36 @@ export async function lookupKeys(
     if (paths.length < keys.length) await nextTurn();
   }
   return paths;
+}
+
+/** Returns the value of each key, or undefined if it is absent. Unlike `lookupKeys`, it computes no path. */
+export async function readValues(
+  state: TreeState,
+  keys: readonly bigint[],
+  read: PageReader,
+): Promise<(bigint | undefined)[]> {
+  const values = new Array<bigint | undefined>(keys.length).fill(undefined);
+  for (let at = 0; at < keys.length && state.size > 0; at += VALUE_KEYS) {
+    const slice = keys.slice(at, at + VALUE_KEYS).map((key) => ({ key, value: 0n }));
+    const pages = await SparsePages.open(state.size, read);
+    await pages.walk([...newEntries(slice, () => 'key').entries()], (node, search, next) => {
+      const [i, wanted] = search;
+      if (node.firstDifference(wanted, node.top as number, node.level) < node.level) return;
+      if (node.children) next(node.children[wanted.bit(node.level)] as SparseNode, search);
+      else values[at + i] = entryOf(node).value;
+    });
+  }
+  return values;
+}
+
+/** Returns the entries that are in `pages`, and not with the same value in `others`. */
+export function entriesOnlyIn(pages: Pages, others: Pages): SparseEntry[] {
+  const nodesOf = (source: Pages): SparseNode[] => [...source].flatMap(([id, page]) => [...entriesIn(id, page)]);
+  const textOf = ({ bytes, at }: SparseNode): string => bytes.toString('latin1', at + KEY_AT, at + ENTRY_BYTES);
+  const kept = new Set(nodesOf(others).map(textOf));
+  return nodesOf(pages)
+    .filter((node) => !kept.has(textOf(node)))
+    .map(entryOf);
 }
 
 /** Returns the entries at the positions [from, to), in path order: by bit 0 of their keys, then by bit 1, and so on. */

@@ -54,9 +54,7 @@ export function checkChange(tree: StoredTree, change: ChangeRequest): void {
       { field: change.syncing ? 'syncing' : 'count', remedy: 'remove leaves with an update' },
     );
   }
-  // The rest of the sync would overwrite any other change.
-  if (change.type !== 'rollback' && change.syncing === undefined) checkComplete(tree);
-  checkVersion(tree.version, change.expectedVersion);
+  checkStep(tree, change);
   if (change.expectedRoot !== undefined && change.expectedRoot !== tree.root) {
     // Quote neither root, because the root of a lean tree with one leaf is that leaf.
     throw new ZkraftError(
@@ -78,12 +76,38 @@ export function checkChange(tree: StoredTree, change: ChangeRequest): void {
   );
 }
 
+/**
+ * Only its own steps continue or end a sync. The rest of the sync would overwrite any other change, and another change that
+ * ended it would publish half a list. Anyone can abandon it with a rollback.
+ */
+function checkStep(tree: StoredTree, { type, syncing, syncBase, expectedVersion }: ChangeRequest): void {
+  const isStep = syncing === true || (syncBase !== undefined && type !== 'rollback');
+  if (!isStep && type !== 'rollback') checkComplete(tree);
+  checkVersion(tree.version, expectedVersion);
+  if (!isStep) return;
+  if (tree.syncBase === undefined) {
+    const begins = syncing === true && (syncBase ?? tree.version) === tree.version;
+    if (begins) return;
+    throw new ZkraftError('tree_version_conflict', `the tree has no unfinished sync whose sync_base is ${syncBase}`, {
+      field: 'sync_base',
+      remedy: 'read the tree again. To begin a sync, set syncing to true, and omit sync_base',
+    });
+  }
+  if (syncing !== undefined && syncBase === tree.syncBase && expectedVersion !== undefined) return;
+  const problem = `version ${tree.version} of the tree is part of an unfinished import or sync, which this change does not name`;
+  throw new ZkraftError('tree_syncing', problem, {
+    field: 'sync_base',
+    remedy: `if the change is a step of that sync, send syncing, sync_base ${tree.syncBase} and expected_version ${tree.version}. Otherwise, wait for its end, or roll back to version ${tree.syncBase}`,
+  });
+}
+
 /** A leaf that was not hashed as the others were is no member's leaf, so a tree of rows accepts only declared hashes. */
 function checkRows(tree: StoredTree, change: ChangeRequest): void {
   if (change.rows !== undefined) {
     const { length, field } = change.rows;
     checkTreeKind(tree.shape, 'leaves', field);
-    const replacesRows = change.syncing !== undefined && (change.type !== 'append' || tree.memberCount === 0);
+    const isStep = change.syncing === true || tree.syncBase !== undefined;
+    const replacesRows = isStep && (change.type !== 'append' || tree.memberCount === 0);
     if (!replacesRows) checkRowLength(tree.rowLength, length, field);
     return;
   }

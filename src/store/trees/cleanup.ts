@@ -37,7 +37,7 @@ export function purgeDeleted(database: Database, id?: string): Promise<boolean> 
     if (tree === undefined) return false;
     if ((await run(eraseInputs(tree.id))).length > 0) return true;
     if ((await run(releaseChains(tree.id))).length === STEP_ROWS_MAX) return true;
-    for (const table of [sql`tree_pages`, sql`tree_versions`, sql`tree_tags`]) {
+    for (const table of [sql`tree_pages`, sql`tree_versions`, sql`tree_tags`, sql`tree_departures`]) {
       if ((await run(deleteSome(table, tree.id))).length === STEP_ROWS_MAX) return true;
     }
     await run(sql`DELETE FROM trees WHERE id = ${tree.id}`);

@@ -77,12 +77,15 @@ export async function checkNoNewDuplicate(
 }
 
 /** Rejects with `rollback_restores_members` if `past` has a member or a duplicate that `present` lacks, or other entries. */
-export async function checkRestoresNoMember(present: OpenVersion, past: OpenVersion): Promise<void> {
+export async function checkRestoresNoMember(
+  present: OpenVersion,
+  past: OpenVersion,
+  written: readonly PageId[],
+): Promise<void> {
   if (present.tree.root === past.tree.root && present.tree.size === past.tree.size) return;
   const { version, shape } = past.tree;
   let effect = 'drop the entries that were set since then, and bring back those that were deleted or replaced';
   if (shape.kind !== 'sparse') {
-    const written = await present.pages.writtenSince(version);
     const count = await past.index.countAbsentFrom(present.index, written);
     if (count === 0 && (await findNewDuplicate(present, past, written)) === undefined) return;
     effect = `bring back ${count > 0 ? plural(count, 'removed or replaced member') : 'a removed duplicate of a member'}`;

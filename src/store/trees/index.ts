@@ -4,20 +4,16 @@ import { randomUUID } from 'node:crypto';
 import {
   canonicalHash,
   checkTreeKind,
-  fromBytesBE,
   invariant,
   isUuid,
-  packElements,
   toBytesBE,
   UPDATES_MAX,
-  unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
 import {
   appendLeaves,
   changeEntries,
   checkLeafIndex,
-  depthOf,
   type EntryChanges,
   emptyTree,
   type LeafUpdate,
@@ -30,16 +26,14 @@ import {
   type TreeChange,
   type TreeHasher,
   type TreePath,
-  type TreeShape,
   truncateLeaves,
   updateLeaves,
-  zeroValueOf,
 } from '../../prover/internal.ts';
 import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { isSameRequest } from '../repeated-requests.ts';
-import { param, type Run, raw, type Sql, sql } from '../sql.ts';
+import { param, type Run, raw, sql } from '../sql.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { Sweep } from '../sweep.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
@@ -47,18 +41,44 @@ import type { ListPosition } from '../tasks/lists.ts';
 import { checkChange, checkComplete, checkResult, checkVersion } from './change-rules.ts';
 import { purgeDeleted } from './cleanup.ts';
 import { checkNoNewDuplicate, checkRestoresNoMember, OpenVersion } from './comparisons.ts';
-import { lockTree, treeNotFound } from './lock.ts';
+import { additionsOf, checkUnaffected, countAffected } from './consent.ts';
+import { DepartureRecord } from './departure-record.ts';
+import { departuresBetween, deriveDepartures, onlyAdds, ownerDepartureBytes } from './departures.ts';
+import { lockTree } from './lock.ts';
 import { LookupIndex } from './lookup-index.ts';
 import { type CountingOptions, MemberCounter, memberCountAfter, removedCount } from './member-counts.ts';
 import { findMembers, type Replacements, removalUpdates, replacementsOf } from './members.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
 import { drawReserve, reserveBytes } from './reserve.ts';
 import { abandonSync, pruneVersions, VERSION_BYTES } from './retention.ts';
-import { releaseTag, setTag, TAGS, taggedVersion } from './tags.ts';
 import {
+  contentOf,
+  cursorIdentity,
+  findTree,
+  insertVersion,
+  metadataOf,
+  packIndices,
+  removedIdentity,
+  rootTag,
+  selectTrees,
+  type TreeVersionColumns,
+  treeOf,
+  unpackEntries,
+  unpackIndices,
+  unpackUpdates,
+  updatesIdentity,
+  VERSION_COLUMNS,
+  type VersionColumns,
+  versionOf,
+} from './rows.ts';
+import { checkUntagged, releaseTag, setTag, taggedVersion } from './tags.ts';
+import {
+  type Additions,
+  type Affected,
   type ChainPlanner,
   type ChangeRequest,
   changeCount,
+  type Deletion,
   type EntryChange,
   isMemberRequest,
   type KeyRequest,
@@ -81,7 +101,6 @@ import {
   type Truncation,
   type VersionedPath,
   type VersionSelector,
-  type VersionState,
 } from './types.ts';
 
 /** Number of changes that a process should run at once. The pool has two more connections, for deletion and cleanup. */
@@ -105,64 +124,14 @@ const DELETE_STEPS_MAX = 32;
 /** Making a change of this size costs little more than checking its estimate against the quota, unless it needs proofs. */
 const SMALL_CHANGE_BYTES = 128;
 const READ_ATTEMPTS_MAX = 3;
-const ROOT_TAG_BYTES = 16;
-const INDEX_BYTES = 4;
 /** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need about 40 MiB. */
 const CHANGE_READ_BYTES_MAX = 64 * 2 ** 20;
 
-interface VersionColumns {
-  version: string;
-  size: number;
-  root: Buffer;
-  cursor: Buffer | null;
-  change_type: TreeVersion['change']['type'];
-  change_count: number;
-  to_version: string | null;
-  sequence: string;
-  transition_id: string | null;
-  needs_proof: boolean;
-  sync_base: string | null;
-  is_abandoned: boolean;
-  member_count: number | null;
-  row_length: number | null;
-  removed_count: number | null;
-  changed_at: Date;
+interface Opened {
+  readonly tree: StoredTree;
+  readonly key: DataKey;
+  readonly row: TreeVersionColumns;
 }
-
-const VERSION_COLUMNS = sql`version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
-  needs_proof, sync_base, is_abandoned, member_count, row_length, removed_count, created_at AS changed_at`;
-
-interface TreeColumns {
-  id: string;
-  name: string | null;
-  depth: number | null;
-  zero_value: Buffer | null;
-  public_leaves: boolean;
-  prove_transitions: boolean;
-  circuit_versions: string[] | null;
-  newest_version: string;
-  has_default_depth: boolean;
-  tags: Record<string, number> | null;
-  oldest_version: string;
-  storage_bytes: string;
-  creation_request_hash: Buffer | null;
-  created_at: Date;
-}
-
-type TreeVersionColumns = TreeColumns & VersionColumns;
-
-/**
- * Builds a query for an owner's trees at `version`, or at their current versions. The version columns are null if the
- * requested version is not retained. A current version always is.
- */
-const selectTrees = (owner: string, version?: number): Sql => sql`
-SELECT t.id, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions, t.version AS newest_version,
-  has_default_depth, ${TAGS} AS tags, oldest_version, storage_bytes, creation_request_hash, t.created_at, v.*
-FROM trees t LEFT JOIN LATERAL (
-  SELECT ${VERSION_COLUMNS} FROM tree_versions
-  WHERE tree_id = t.id AND version = coalesce(${version}, t.version) AND pruned_at IS NULL LIMIT 1
-) v ON true
-WHERE owner = ${owner} AND deleted_at IS NULL`;
 
 /**
  * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
@@ -237,7 +206,7 @@ export class TreeStore {
         );
       }
       const key = await this.#keyring.create(id, run);
-      const empty = { ...state, id, storageBytes: VERSION_BYTES };
+      const empty = { ...state, id, storageBytes: VERSION_BYTES, departureBytes: 0 };
       await insertVersion(run, key, empty, { type: 'create', count: 0, pages: [] });
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
       const row = (await findTree(run, owner, id)) as TreeVersionColumns;
@@ -247,7 +216,8 @@ export class TreeStore {
 
   /**
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
-   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf`, `invalid_leaf_index`, `wrong_tree_kind`, `duplicate_leaf`, `rollback_restores_members`, an error of
+   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf`, `invalid_leaf_index`, `wrong_tree_kind`, `duplicate_leaf`, `rollback_restores_members`,
+   * `change_restores_members`, `change_reuses_positions`, an error of
    * `removalUpdates` or `changeEntries`, `body_too_large`, `storage_quota_exceeded` or `idempotency_conflict`. If the tree proves its
    * transitions, it accepts no rollback, truncation or sync, `planChain` is required, and the store inserts that chain in the same transaction.
    * A rollback, or a change that only removes leaves or entries, may exceed the owner's quotas, within a reserve.
@@ -262,9 +232,7 @@ export class TreeStore {
   ): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
     const taskKey = planChain && (await this.#keyring.tasks());
-    const write = async (run: Run): Promise<TreeWrite> => {
-      await lockTree(run, owner, id);
-      const { tree, key, row } = await this.#open(run, owner, id);
+    return this.#withRecord('changing a tree', owner, id, async (run, { tree, key, row }) => {
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
       const requestHash = keyHash && key.mac('tree change', canonicalHash(request));
       if (requestHash !== null) {
@@ -280,27 +248,30 @@ export class TreeStore {
       const content = contentOf(change);
       const count = changeCount(change);
       const isRemoval = onlyRemoves(change, tree.shape);
+      // Records of departures never stand in the way of a removal. What this change adds to one counts only for later changes.
+      const exemptBytes = async () => (isRemoval ? await ownerDepartureBytes(run, owner) : 0);
       // Check an estimate of the size against the owner's quota before hashing or writing pages. A removal that is no
       // larger than the removal reserve skips this check, because it may exceed the quota. The exact size is checked below.
       const admit = async (bytes: number): Promise<void> => {
         const mayUseReserve = isRemoval && bytes <= reserveBytes(quota.ownerBytesMax);
-        if (!mayUseReserve) await checkBytes(run, owner, bytes, quota);
+        if (!mayUseReserve) await checkBytes(run, owner, bytes - (await exemptBytes()), quota);
       };
 
       const open = (version: StoredTree) => new OpenVersion(run, key, version, true);
-      // Nobody has seen the intermediate versions of a sync.
-      const lastComplete = async () =>
-        open(tree.syncBase === undefined ? tree : (await this.#open(run, owner, id, tree.syncBase)).tree);
+      const base = await this.#lastComplete(run, owner, tree, key);
+      const departures = new DepartureRecord(run, key, tree);
 
       let state: StoredTree;
-      let { storageBytes } = tree;
+      let { storageBytes, departureBytes } = tree;
       if (type === 'rollback') {
         state = (await this.#open(run, owner, id, change.toVersion, 'to_version')).tree;
         checkComplete(state);
         checkResult(state, change);
-        if (!change.restoreMembers) await checkRestoresNoMember(await lastComplete(), open(state));
+        const written = await base.pages.writtenSince(state.version);
+        if (!change.restoreMembers) await checkRestoresNoMember(base, open(state), written);
         if (tree.syncBase !== undefined) storageBytes = await abandonSync(run, id, tree.syncBase);
         await pages.restore(change.toVersion, admit);
+        if (!change.syncing) departureBytes += await departures.add(departuresBetween(base, open(state), written));
       } else {
         if (content.length > SMALL_CHANGE_BYTES || tree.provesTransitions) await admit(content.length);
         const changed = await applyChange(pages, key, tree, change, hasher);
@@ -309,13 +280,17 @@ export class TreeStore {
         const memberCount =
           change.type === 'entries' ? changed.state.size : await memberCountAfter(tree, change, pages);
         state = { ...tree, ...changed.state, memberCount, sequence: tree.sequence + count };
-        const mayAddDuplicate = type !== 'entries' && (!isRemoval || tree.syncBase !== undefined);
-        if (mayAddDuplicate && !change.syncing && !change.allowDuplicates) {
-          const earlier = tree.syncBase === undefined ? [] : await pages.writtenSince(tree.syncBase);
-          const written = [...new Set([...earlier, ...pages.written.ids])];
-          const after = open({ ...state, version: tree.version + 1 });
-          await checkNoNewDuplicate(await lastComplete(), after, written, caller.mayReadLeaves === true);
-        }
+        const endsSync = tree.syncBase !== undefined && !change.syncing;
+        const earlier = endsSync ? await pages.writtenSince(base.tree.version) : [];
+        const written = [...new Set([...earlier, ...pages.written.ids])];
+        const after = open({ ...state, version: tree.version + 1 });
+        const mayAddDuplicate = type !== 'entries' && (!isRemoval || endsSync);
+        if (mayAddDuplicate && !change.syncing && !change.allowDuplicates)
+          await checkNoNewDuplicate(base, after, written, caller.mayReadLeaves === true);
+        if (change.type !== 'truncate' && !isRemoval)
+          checkUnaffected(tree, await countAffected(base, departures, additionsOf(change, tree, base.tree), change));
+        const mayLoseMembers = endsSync || !(change.syncing || onlyAdds(tree, state, type));
+        if (mayLoseMembers) departureBytes += await departures.add(departuresBetween(base, after, written));
       }
       const version = tree.version + 1;
       const cursor = change.cursor ?? state.cursor;
@@ -351,7 +326,7 @@ export class TreeStore {
       await audit(run, caller, `tree.${type}`, id, { version, ...detail });
       await lockQuota(run, owner, 'storage');
       // The stored bytes already include the chain and the audit row.
-      const totalBytes = (await storedBytes(run, owner)) + addedBytes;
+      const totalBytes = (await storedBytes(run, owner)) + addedBytes - (await exemptBytes());
       const isOverQuota = totalBytes > quota.ownerBytesMax;
       if (isOverQuota && !isRemoval) throw storageQuotaExceeded(totalBytes, quota.ownerBytesMax);
       if (isOverQuota || proofs > 0) {
@@ -368,13 +343,25 @@ export class TreeStore {
         cursor,
         rowLength,
         storageBytes: storageBytes + addedBytes,
+        departureBytes,
         ...transition,
         ...sync,
       };
       await insertVersion(run, key, next, record);
       return { tree: next, created: true, removedIndices };
-    };
-    return this.#writer.transaction('changing a tree', write);
+    });
+  }
+
+  /**
+   * Counts the members that would return and the indices that would be reused if the last complete version got `additions`.
+   * It counts as a change for `TREE_WRITERS_MAX`. Can reject with `wrong_tree_kind`.
+   */
+  preview(owner: string, id: string, additions: Additions): Promise<Affected> {
+    return this.#withRecord('previewing a change', owner, id, async (run, { tree, key }) => {
+      checkTreeKind(tree.shape, 'set' in additions ? 'entries' : 'leaves', 'tree');
+      const base = await this.#lastComplete(run, owner, tree, key);
+      return await countAffected(base, new DepartureRecord(run, key, tree), additions);
+    });
   }
 
   /** Replaces the list of circuit versions that later chains may use. */
@@ -410,18 +397,20 @@ export class TreeStore {
 
   /**
    * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
-   * tree has unfinished tasks, and with `tree_version_conflict` unless it is at `expectedVersion`.
+   * tree has unfinished tasks, with `tree_version_conflict` unless it is at `expectedVersion`, and with `tree_has_tags`.
    */
-  async delete(caller: TreeCaller, id: string, expectedVersion?: number): Promise<void> {
+  async delete(caller: TreeCaller, id: string, { expectedVersion, deleteTagged }: Deletion = {}): Promise<void> {
     await this.#writer.transaction('deleting a tree', async (run) => {
       await lockTree(run, caller.owner, id);
-      checkVersion(Number((await findTree(run, caller.owner, id)).newest_version), expectedVersion);
+      const { newest_version: version, tags } = await findTree(run, caller.owner, id);
+      checkVersion(Number(version), expectedVersion);
       const tasks = await run(sql`SELECT FROM task_trees WHERE tree_id = ${id} AND retained_version >= 0 LIMIT 1`);
       if (tasks.length > 0) {
         throw new ZkraftError('tree_in_use', 'the tree has unfinished tasks', {
           remedy: 'wait for the tasks or cancel them, then delete the tree',
         });
       }
+      if (!deleteTagged) checkUntagged(tags ?? {});
       await run(sql`
         UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL, creation_request_hash = NULL
         WHERE id = ${id}`);
@@ -626,6 +615,36 @@ export class TreeStore {
     return this.#counter.countNextTree(options);
   }
 
+  /** Derives a part of a record that is older than this schema. Returns whether more work may remain. */
+  async deriveRecords(): Promise<boolean> {
+    return await this.#writer.transaction("deriving a tree's record", async (run) => {
+      const [tree] = await run(sql<{ id: string; owner: string }>`
+        SELECT id, owner FROM trees WHERE derived_version IS NOT NULL AND deleted_at IS NULL LIMIT 1 FOR UPDATE SKIP LOCKED`);
+      if (tree) await deriveDepartures(run, this.#keyring, tree.owner, tree.id);
+      return tree !== undefined;
+    });
+  }
+
+  /** Runs `work` under the tree's lock, once its record is derived. Each part of that commits, whatever `work` does. */
+  async #withRecord<T>(operation: string, owner: string, id: string, work: (run: Run, current: Opened) => Promise<T>) {
+    for (;;) {
+      const done = await this.#writer.transaction(operation, async (run) => {
+        await lockTree(run, owner, id);
+        const current = await this.#open(run, owner, id);
+        if (current.tree.isRecordDerived) return { result: await work(run, current) };
+        await deriveDepartures(run, this.#keyring, owner, id);
+        return undefined;
+      });
+      if (done) return done.result;
+    }
+  }
+
+  /** Opens the version with which the rules compare a change of a locked tree. Nobody has seen the steps of a sync. */
+  async #lastComplete(run: Run, owner: string, tree: StoredTree, key: DataKey): Promise<OpenVersion> {
+    const base = tree.syncBase === undefined ? tree : (await this.#open(run, owner, tree.id, tree.syncBase)).tree;
+    return new OpenVersion(run, key, base, true);
+  }
+
   /** Calls `read` with the selected version, which must not be an intermediate version of a sync. */
   async #readVersion<T>(
     owner: string,
@@ -667,7 +686,7 @@ export class TreeStore {
     throw unknownRoot(tree);
   }
 
-  async #open(run: Run, owner: string, reference: string, version?: number, field = 'version') {
+  async #open(run: Run, owner: string, reference: string, version?: number, field = 'version'): Promise<Opened> {
     const row = await findTree(run, owner, reference, version);
     if (row.version === null) {
       throw new ZkraftError(
@@ -804,58 +823,10 @@ async function locate(
   });
 }
 
-/** The columns of a version that describe its change. `updates`, `cursor` and `removedIndices` are encrypted. */
-interface ChangeRecord
-  extends Partial<Record<'updates' | 'cursor' | 'removedIndices' | 'keyHash' | 'requestHash', Buffer | null>> {
-  readonly type: string;
-  readonly count: number;
-  readonly pages: readonly number[];
-  readonly toVersion?: number | null;
-  readonly removedCount?: number | null;
-}
-
-/** Adds a version and makes it the current one. */
-async function insertVersion(
-  run: Run,
-  key: DataKey,
-  tree: Omit<VersionState, 'cursor'> & Pick<StoredTree, 'id' | 'storageBytes'>,
-  { type, count, toVersion, updates, cursor, pages, keyHash, requestHash, removedCount, removedIndices }: ChangeRecord,
-): Promise<void> {
-  const { id, version, size, shape, root, sequence, transition, storageBytes, syncBase, memberCount, rowLength } = tree;
-  const encryptedRoot = key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
-  // An intermediate version must not hide a complete one with the same root.
-  const tag = syncBase === undefined ? rootTag(key, root) : null;
-  const treeId = param(id);
-  const newVersion = param(version);
-  const transitionId = param(transition?.taskId);
-  await run(sql`
-    WITH inserted AS (
-      INSERT INTO tree_versions (
-        tree_id, version, size, root, root_tag, cursor, sequence,
-        change_type, change_count, to_version, updates, pages, key_hash, request_hash,
-        transition_id, needs_proof, sync_base,
-        member_count, row_length, removed_count, removed_indices)
-      VALUES (
-        ${treeId}, ${newVersion}, ${size}, ${encryptedRoot}, ${tag}, ${cursor}, ${sequence},
-        ${type}, ${count}, ${toVersion}, ${updates}, ${pages}, ${keyHash}, ${requestHash},
-        ${transitionId}, ${transitionId}::uuid IS NOT NULL, ${syncBase},
-        ${memberCount}, ${rowLength}, ${removedCount}, ${removedIndices})
-    )
-    UPDATE trees SET version = ${newVersion}, storage_bytes = ${storageBytes} WHERE id = ${treeId}`);
-}
-
 /** Rejects unless the owner's quota has room for `addedBytes`. */
 async function checkBytes(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<void> {
   const bytes = (await storedBytes(run, owner)) + addedBytes;
   if (bytes > quota.ownerBytesMax) throw storageQuotaExceeded(bytes, quota.ownerBytesMax);
-}
-
-async function findTree(run: Run, owner: string, reference: string, version?: number) {
-  const column = isUuid(reference) ? sql`t.id` : sql`name`;
-  const [row] = await run(sql<TreeVersionColumns | (TreeColumns & { version: null })>`
-    ${selectTrees(owner, version)} AND ${column} = ${reference}`);
-  if (row === undefined) throw treeNotFound();
-  return row;
 }
 
 const audit = (run: Run, caller: TreeCaller, action: string, id: string, detail: object) =>
@@ -866,120 +837,3 @@ const idempotencyConflict = (): ZkraftError =>
     field: 'Idempotency-Key',
     remedy: 'use a new key',
   });
-
-/**
- * Returns the identity under which a root is encrypted. The identity includes the tree's size and shape, so that
- * decryption authenticates those columns.
- */
-const rootIdentity = (id: string, version: number, size: number, shape: TreeShape): string =>
-  `tree_versions/${id}/${version}/root/${size}/${shape.kind}/${depthOf({ shape, size })}/${zeroValueOf(shape)}`;
-
-const updatesIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/updates`;
-
-const removedIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/removed_indices`;
-
-const cursorIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/cursor`;
-
-/** Each tree has its own key, so a tag also identifies the tree. */
-const rootTag = (key: DataKey, root: bigint): Buffer =>
-  key.mac('tree root', toBytesBE(root)).subarray(0, ROOT_TAG_BYTES);
-
-/** Returns the packed leaves, updates or entries of a change. */
-function contentOf(change: ResolvedChange): Uint8Array {
-  if (change.type === 'append') return change.leaves;
-  if (change.type === 'rollback' || change.type === 'truncate') return new Uint8Array();
-  if (change.type === 'entries') {
-    const entries = change.set.flatMap(({ key, value }) => [key, value]);
-    return packElements([BigInt(change.delete.length), ...change.delete, ...entries]);
-  }
-  return packElements(change.updates.flatMap(({ leafIndex, leaf }) => [BigInt(leafIndex), leaf]));
-}
-
-function packIndices(indices: readonly number[]): Buffer {
-  const bytes = Buffer.alloc(indices.length * INDEX_BYTES);
-  for (const [i, index] of indices.entries()) bytes.writeUInt32BE(index, i * INDEX_BYTES);
-  return bytes;
-}
-
-const unpackIndices = (bytes: Buffer): number[] =>
-  Array.from({ length: bytes.length / INDEX_BYTES }, (_, i) => bytes.readUInt32BE(i * INDEX_BYTES));
-
-function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
-  const values = unpackElements(bytes, 'updates');
-  return Array.from({ length: values.length / 2 }, (_, i) => ({
-    leafIndex: Number(values[2 * i]),
-    leaf: values[2 * i + 1] as bigint,
-  }));
-}
-
-function unpackEntries(bytes: Uint8Array): EntryChanges {
-  const [deletions, ...values] = unpackElements(bytes, 'entries');
-  const deleted = values.splice(0, Number(deletions));
-  const entryAt = (i: number) => ({ key: values[2 * i] as bigint, value: values[2 * i + 1] as bigint });
-  return { set: Array.from({ length: values.length / 2 }, (_, i) => entryAt(i)), delete: deleted };
-}
-
-function shapeOf({ depth, zero_value: zeroValue }: TreeColumns): TreeShape {
-  if (depth === null) return { kind: 'lean' };
-  return zeroValue === null ? { kind: 'sparse', depth } : { kind: 'fixed', depth, zeroValue: fromBytesBE(zeroValue) };
-}
-
-function stateOf(row: TreeVersionColumns): Omit<VersionState, 'root' | 'cursor'> {
-  const shape = shapeOf(row);
-  const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
-  const sync = row.sync_base !== null && {
-    syncBase: Number(row.sync_base),
-    ...(row.version !== row.newest_version && { isReplaced: true }),
-    ...(row.is_abandoned && { isAbandoned: true }),
-  };
-  return {
-    shape,
-    version: Number(row.version),
-    size: row.size,
-    sequence: Number(row.sequence),
-    memberCount: row.member_count,
-    rowLength: row.row_length,
-    ...transition,
-    ...sync,
-  };
-}
-
-function decryptState(row: TreeVersionColumns, key: DataKey): Pick<VersionState, 'root' | 'cursor'> {
-  const { version, size, shape } = stateOf(row);
-  return {
-    root: fromBytesBE(key.decrypt(rootIdentity(row.id, version, size, shape), row.root)),
-    cursor: row.cursor && key.decrypt(cursorIdentity(row.id, version), row.cursor).toString(),
-  };
-}
-
-const treeOf = (row: TreeVersionColumns, key: DataKey): StoredTree => ({
-  ...metadataOf(row),
-  ...decryptState(row, key),
-});
-
-const metadataOf = (row: TreeVersionColumns): Omit<StoredTree, 'root' | 'cursor'> => ({
-  ...stateOf(row),
-  id: row.id,
-  name: row.name,
-  publicLeaves: row.public_leaves,
-  provesTransitions: row.prove_transitions,
-  circuitVersions: row.circuit_versions,
-  hasDefaultDepth: row.has_default_depth,
-  tags: row.tags ?? {},
-  oldestVersion: Number(row.oldest_version),
-  storageBytes: Number(row.storage_bytes),
-  createdAt: row.created_at,
-});
-
-function versionOf(row: TreeVersionColumns, key: DataKey): TreeVersion {
-  const tags = Object.keys(row.tags ?? {}).filter((tag) => row.tags?.[tag] === Number(row.version));
-  return { ...stateOf(row), ...decryptState(row, key), tags, createdAt: row.changed_at, change: changeOf(row) };
-}
-
-function changeOf(row: VersionColumns): TreeVersion['change'] {
-  const { change_type: type, change_count: count, removed_count: removed } = row;
-  if (type === 'create') return { type };
-  if (type === 'append') return { type, start: row.size - count, count };
-  if (type === 'rollback') return { type, toVersion: Number(row.to_version) };
-  return type === 'update' && removed !== null ? { type, count, removed } : { type, count };
-}

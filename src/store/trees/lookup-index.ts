@@ -6,12 +6,12 @@
  * segment. The rows are versioned as pages with negative IDs. A segment has at most 768 KiB of rows, and equal leaves
  * of one page share an entry. The zero value is not indexed.
  */
-import { type Cipher, createCipheriv } from 'node:crypto';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ELEMENT_BYTES, packElements, TREE_LEAVES_MAX, toBytesBE, ZkraftError } from '../../common/index.ts';
 import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/internal.ts';
 import type { DataKey } from '../encryption.ts';
 import { raw, sql } from '../sql.ts';
+import { type KeyedHasher, keyedHasher, MAC_BYTES } from './keyed-hashes.ts';
 import { checkPageFormat, isRetained, newestRow, PAGE_FORMAT, type VersionPages } from './pages.ts';
 import type { StoredTree } from './types.ts';
 
@@ -19,7 +19,6 @@ const BUCKETS = 1_024;
 const ALL_BUCKETS: readonly number[] = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
 const SEGMENT_PAGES = 2 ** 11;
 const SEGMENT_LEAVES = SEGMENT_PAGES * PAGE_LEAVES;
-const BLOCK_BYTES = 16;
 const TAG_BYTES = 4;
 const ENTRY_BYTES = TAG_BYTES + 2;
 /** The fixed cost of reading a row, as a number of bytes that take as long. */
@@ -73,7 +72,7 @@ export class LookupIndex {
   readonly #pages: VersionPages;
   readonly #read: PageReader;
   readonly #tree: StoredTree;
-  readonly #cipher: Cipher;
+  readonly #macs: KeyedHasher;
   readonly #zero: Uint8Array;
 
   /** A search reads the pages of leaves with `read`. */
@@ -81,7 +80,7 @@ export class LookupIndex {
     this.#read = read;
     this.#pages = pages;
     this.#tree = tree;
-    this.#cipher = createCipheriv('aes-256-ecb', key.mac('tree lookup'), null).setAutoPadding(false);
+    this.#macs = keyedHasher(key, 'tree lookup');
     this.#zero = toBytesBE(zeroValueOf(tree.shape));
   }
 
@@ -326,28 +325,11 @@ export class LookupIndex {
     const entries: Entry[] = [];
     for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) {
       if (holds(leaves, i, this.#zero)) continue;
-      const bucket = macs.readUInt16BE(i * BLOCK_BYTES + TAG_BYTES) % BUCKETS;
+      const bucket = macs.readUInt16BE(i * MAC_BYTES + TAG_BYTES) % BUCKETS;
       const page = Math.floor((start + i) / PAGE_LEAVES) % SEGMENT_PAGES;
-      entries.push(bucket * BUCKET_SPAN + macs.readUInt32BE(i * BLOCK_BYTES) * SEGMENT_PAGES + page);
+      entries.push(bucket * BUCKET_SPAN + macs.readUInt32BE(i * MAC_BYTES) * SEGMENT_PAGES + page);
     }
     return entries;
-  }
-
-  /**
-   * Returns the AES-256 CBC-MAC of each leaf, 16 bytes each. CBC-MAC is a pseudorandom function for messages of one
-   * fixed length (Bellare, Kilian and Rogaway, 2000). Two ECB passes compute all MACs without a native call per leaf.
-   */
-  #macs(leaves: Uint8Array): Buffer {
-    const input = new DataView(leaves.buffer, leaves.byteOffset, leaves.length);
-    let macs = Buffer.alloc(leaves.length / 2);
-    for (const half of [0, BLOCK_BYTES]) {
-      const state = new DataView(macs.buffer, macs.byteOffset, macs.length);
-      for (let at = 0; at < macs.length; at += 4) {
-        state.setInt32(at, state.getInt32(at) ^ input.getInt32(2 * at - (at % BLOCK_BYTES) + half));
-      }
-      macs = this.#cipher.update(macs);
-    }
-    return macs;
   }
 }
 

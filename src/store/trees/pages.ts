@@ -9,7 +9,6 @@ import { checkFormat, type DataKey } from '../encryption.ts';
 import { onlyRow, param, type Run, type Sql, sql } from '../sql.ts';
 
 export const PAGE_FORMAT = 1;
-const FORMAT_BYTE = Buffer.of(PAGE_FORMAT);
 
 export const checkPageFormat = (row: Buffer): void => checkFormat('a page of the tree', row, PAGE_FORMAT);
 
@@ -86,22 +85,30 @@ export class VersionPages {
   /** Reads each page from the database only once. */
   readonly read: PageReader = async (ids) => {
     const missing = ids.filter((id) => !this.#decrypted.has(id));
-    for (const slice of slicesOf(missing, STATEMENT_PAGES_MAX)) {
-      for (const { id, origin, content } of await this.select(selectPages(slice, this.at))) {
-        if (content === null) {
-          throw new ZkraftError('data_corrupt', 'a page of the tree is missing', {
-            remedy: 'restore the database from a backup',
-          });
-        }
-        this.#decrypted.set(id, this.#key.decrypt(this.#identity(id, origin), contentOf(content)));
-      }
+    const pages = await this.readExisting(missing);
+    if (missing.some((id) => !pages.has(id))) {
+      throw new ZkraftError('data_corrupt', 'a page of the tree is missing', {
+        remedy: 'restore the database from a backup',
+      });
     }
+    for (const [id, page] of pages) this.#decrypted.set(id, page);
     return new Map(ids.map((id) => [id, this.#decrypted.get(id) as Uint8Array]));
   };
 
   /** Reads pages without keeping them, for an operation that can visit more pages than it should hold in memory. */
   readonly readOnce: PageReader = (ids) =>
     new VersionPages(this.#run, this.#key, { id: this.#treeId, version: this.#version }, this.at.isLocked).read(ids);
+
+  /** Reads those of the pages that this version has, without keeping them. */
+  async readExisting(ids: readonly PageId[]): Promise<Map<PageId, Uint8Array>> {
+    const pages = new Map<PageId, Uint8Array>();
+    for (const slice of slicesOf(ids, STATEMENT_PAGES_MAX)) {
+      for (const { id, origin, content } of await this.select(selectPages(slice, this.at))) {
+        if (content?.length) pages.set(id, this.#key.decrypt(this.#identity(id, origin as string), contentOf(content)));
+      }
+    }
+    return pages;
+  }
 
   /** Reads unencrypted rows in one statement. A row that does not exist is returned as empty. */
   async readPlain(ids: readonly PageId[]): Promise<Map<PageId, Buffer>> {
@@ -142,21 +149,11 @@ export class VersionPages {
   /** Writes rows without encrypting them, in one statement. */
   async writePlain(rows: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
     if (rows.size === 0) return;
-    // The driver sends a single buffer in binary, whereas it would send an array of buffers as hexadecimal text.
-    const contents = Buffer.concat([...rows.values()].flatMap((row) => (row.length === 0 ? [] : [FORMAT_BYTE, row])));
-    const ids = [...rows.keys()];
-    const lengths = [...rows.values()].map(({ length }) => length && 1 + length);
-    let end = 1;
-    const starts = lengths.map((length) => {
-      end += length;
-      return end - length;
-    });
-    this.written.ids.push(...ids);
-    this.written.bytes += contents.length;
+    this.written.ids.push(...rows.keys());
+    for (const row of rows.values()) this.written.bytes += storedLength(row);
     await this.#run(sql`
       INSERT INTO tree_pages (tree_id, version, page_id, content)
-      SELECT ${this.#treeId}, ${this.#version + 1}, id, substring(${contents}::bytea FROM start FOR length)
-      FROM unnest(${ids}::int[], ${starts}::int[], ${lengths}::int[]) AS page (id, start, length)`);
+      SELECT ${this.#treeId}, ${this.#version + 1}, id, content FROM ${unnestRows(rows, PAGE_FORMAT)}`);
   }
 
   /**
@@ -190,6 +187,24 @@ export class VersionPages {
   }
 }
 
-function* slicesOf<T>(items: readonly T[], size: number): Generator<T[]> {
+const storedLength = ({ length }: Uint8Array): number => length && 1 + length;
+
+/** Builds a relation with the columns `id` and `content`. Each row that is not empty gets the `format` as its first byte. */
+export function unnestRows(rows: ReadonlyMap<number, Uint8Array>, format: number): Sql {
+  const formatByte = Buffer.of(format);
+  // The driver sends a single buffer in binary, whereas it would send an array of buffers as hexadecimal text.
+  const contents = Buffer.concat([...rows.values()].flatMap((row) => (row.length === 0 ? [] : [formatByte, row])));
+  const lengths = [...rows.values()].map(storedLength);
+  let end = 1;
+  const starts = lengths.map((length) => {
+    end += length;
+    return end - length;
+  });
+  return sql`(
+    SELECT id, substring(${contents}::bytea FROM start FOR length) AS content
+    FROM unnest(${[...rows.keys()]}::int[], ${starts}::int[], ${lengths}::int[]) AS part (id, start, length)) AS parts`;
+}
+
+export function* slicesOf<T>(items: readonly T[], size: number): Generator<T[]> {
   for (let at = 0; at < items.length; at += size) yield items.slice(at, at + size);
 }

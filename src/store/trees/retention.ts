@@ -19,6 +19,9 @@ const STEP_TREES_MAX = 16;
 const STEP_VERSIONS_MAX = 256;
 const STEP_ROWS_MAX = 512;
 
+/** A condition on a tree. Its versions must stay until its record of departures has been derived from them. */
+const IS_PRUNABLE = sql`deleted_at IS NULL AND derived_version IS NULL`;
+
 /** The bytes of the row `v` of `tree_versions`. */
 const ROW_BYTES = sql`${raw(VERSION_BYTES)} + coalesce(octet_length(v.updates), 0) + coalesce(octet_length(v.cursor), 0)
   + coalesce(octet_length(v.removed_indices), 0)`;
@@ -91,7 +94,7 @@ async function findPrunable(run: Run, retention: TreeRetention, after: string) {
   const rows = await run(sql<{ last: string | null; trees: TreeKey[] }>`
     WITH examined AS (
       SELECT *, ${replacedAt(sql`t.oldest_version`)} AS since, row_number() OVER (ORDER BY id) AS number FROM trees t
-      WHERE id > ${after} AND deleted_at IS NULL AND version - oldest_version >= ${versionsKept}
+      WHERE id > ${after} AND ${IS_PRUNABLE} AND version - oldest_version >= ${versionsKept}
       ORDER BY id LIMIT ${raw(EXAMINED_TREES_MAX)}
     )
     SELECT (SELECT id FROM examined WHERE number = ${raw(EXAMINED_TREES_MAX)}) AS last, ARRAY(
@@ -106,7 +109,7 @@ async function findPrunable(run: Run, retention: TreeRetention, after: string) {
 /** Selects the former tags whose time is up, and whose versions no unfinished task uses. */
 const selectReleased = (retention: TreeRetention, condition = sql`true`) => sql<TreeKey & { version: string }>`
 SELECT t.id, owner, g.version FROM tree_tags g JOIN trees t ON t.id = tree_id
-WHERE released_at <= ${ago(guaranteedMs(retention))} AND deleted_at IS NULL AND ${condition}
+WHERE released_at <= ${ago(guaranteedMs(retention))} AND ${IS_PRUNABLE} AND ${condition}
   AND NOT EXISTS (SELECT FROM task_trees WHERE tree_id = t.id AND retained_version = g.version OFFSET 0)
 ORDER BY released_at LIMIT ${raw(STEP_TREES_MAX)}`;
 

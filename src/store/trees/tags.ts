@@ -1,5 +1,5 @@
 /** Tags, which name versions of a tree and retain them. The caller must hold the tree's lock. */
-import { ZkraftError } from '../../common/index.ts';
+import { plural, ZkraftError } from '../../common/index.ts';
 import { type Run, sql } from '../sql.ts';
 import { type StoredTree, TAGS_MAX } from './types.ts';
 
@@ -34,4 +34,15 @@ export async function releaseTag(run: Run, tree: StoredTree, tag: string): Promi
   const version = taggedVersion(tree, tag);
   await run(sql`DELETE FROM tree_tags WHERE tree_id = ${tree.id} AND version = ${version} AND tag IS NULL`);
   await run(sql`UPDATE tree_tags SET tag = NULL, released_at = now() WHERE tree_id = ${tree.id} AND tag = ${tag}`);
+}
+
+/** A tag usually names a root that a verifier trusts, and only a backup could make that root provable again. */
+export function checkUntagged(tags: StoredTree['tags']): void {
+  const names = Object.keys(tags).sort();
+  if (names.length === 0) return;
+  const problem = `the tree has ${plural(names.length, 'tag')} (${names.slice(0, 5).join(', ')}${names.length > 5 ? ', ...' : ''}), whose versions could no longer be proved`;
+  throw new ZkraftError('tree_has_tags', problem, {
+    field: 'delete_tagged',
+    remedy: 'if you want that, set delete_tagged',
+  });
 }

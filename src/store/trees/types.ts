@@ -52,6 +52,12 @@ export interface StoredTree extends VersionState {
   readonly oldestVersion: number;
   /** Bytes that the tree's retained versions count against the owner's quota. Spare versions do not count. */
   readonly storageBytes: number;
+  /** Bytes of the record of departures, which count in addition. */
+  readonly departureBytes: number;
+  /** False until a gateway has derived the record of a tree that is older than the records. */
+  readonly isRecordDerived: boolean;
+  /** Whether members may have left in versions from which the record could not be derived. */
+  readonly hasUnknownDepartures: boolean;
   readonly createdAt: Date;
 }
 
@@ -159,8 +165,14 @@ export interface ChangeOptions {
   readonly resultingRoot?: bigint | undefined;
   /** Defaults to the cursor of the previous version or, for a rollback, of the restored version. */
   readonly cursor?: string | undefined;
-  /** True for each change of a sync but the last, and false for the last. */
+  /** True for each change of a sync but the last, and false for the last. In a complete tree, false has no effect. */
   readonly syncing?: boolean | undefined;
+  /** The last complete version. A change that continues or ends a sync needs it, and `expectedVersion`. */
+  readonly syncBase?: number | undefined;
+  /** Whether a member may return that has left the tree. A rollback also needs it to change the entries of a sparse tree. */
+  readonly restoreMembers?: true | undefined;
+  /** Whether an append may fill an index that held another member. */
+  readonly reusePositions?: true | undefined;
   /** Whether the result may have a member at several positions, and at more than before. */
   readonly allowDuplicates?: true | undefined;
   /**
@@ -170,7 +182,25 @@ export interface ChangeOptions {
   readonly rows?: { readonly length: number; readonly field: string } | undefined;
 }
 
-export type EntryChange = EntryChanges & { readonly type: 'entries' };
+/** With `protectValues`, a key also needs `restoreMembers` to get back a value that it has lost. */
+export type EntryChange = EntryChanges & { readonly type: 'entries'; readonly protectValues?: true | undefined };
+
+/** What a change writes: entries, or packed leaves. `indexOf` gives the index at which a leaf is appended, if it is. */
+export type Additions =
+  | Pick<EntryChange, 'set' | 'protectValues'>
+  | { readonly leaves: Uint8Array; readonly indexOf: (position: number) => number | undefined };
+
+/** What needs `restoreMembers`, and what needs `reusePositions`. */
+export interface Affected {
+  readonly returning_members: number;
+  readonly reused_positions: number;
+}
+
+export interface Deletion {
+  readonly expectedVersion?: number | undefined;
+  /** Whether the tree may have tags. */
+  readonly deleteTagged?: boolean | undefined;
+}
 
 /** A change that drops the last `count` leaves. */
 export type Truncation = { readonly type: 'truncate'; readonly count: number };
@@ -178,11 +208,8 @@ export type Truncation = { readonly type: 'truncate'; readonly count: number };
 /** An update that removes members from all their positions, which the store finds while the tree is locked. */
 export type Removal = { readonly type: 'update'; readonly remove: readonly MemberRequest[] };
 
-/** A change that restores a retained version. Without `restoreMembers`, it may neither bring back a member nor change an entry. */
-export type Rollback = { readonly type: 'rollback'; readonly restoreMembers?: true | undefined } & (
-  | { readonly toVersion: number }
-  | { readonly tag: string }
-);
+/** A change that restores a retained version. */
+export type Rollback = { readonly type: 'rollback' } & ({ readonly toVersion: number } | { readonly tag: string });
 
 /** A change whose positions are known. */
 export type ResolvedChange = ChangeOptions &
