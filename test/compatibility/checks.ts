@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
 import { type Groth16Proof, isRecord } from '../../src/common/index.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
 import type { TestProcess } from '../support/network/process.ts';
@@ -19,7 +20,9 @@ import {
   JOB,
   KILLED_JOB,
   type Kind,
+  type Request,
   SAVED_PROOFS,
+  STEPS_SINCE_RC5,
 } from './data-set.ts';
 import { Network, type Site, WEBHOOK_HOST } from './network.ts';
 
@@ -39,9 +42,19 @@ function restrict(value: unknown, model: unknown): unknown {
   return Object.fromEntries(Object.keys(model).map((key) => [key, restrict(value[key], model[key])]));
 }
 
+/** Applies the changelog's step to a recorded request that needs one, after checking that this build refuses it without. */
+async function upgraded(network: Network, request: Request): Promise<Request> {
+  const [line, body] = request;
+  const step = STEPS_SINCE_RC5.find((it) => it.request[0] === line && isDeepStrictEqual(it.request[1], body));
+  if (step === undefined) return request;
+  assert.equal((await network.send(request)).code, step.refusal);
+  return [line, { ...body, ...step.fields }];
+}
+
 async function assertAnswers(network: Network, exchanges: readonly Exchange[]): Promise<void> {
   assert.notEqual(exchanges.length, 0);
-  for (const [request, recorded] of exchanges) {
+  for (const [original, recorded] of exchanges) {
+    const request = await upgraded(network, original);
     const answer = withoutCounts(recorded);
     assert.deepEqual([request, restrict(await network.call(...request), answer)], [request, answer]);
   }

@@ -27,6 +27,22 @@ export type Request = readonly [line: string, body?: object, idempotencyKey?: st
 /** A request, and the fields of the release's answer that must stay the same. */
 export type Exchange = readonly [Request, unknown];
 
+/** The changes with which a recording ends that need more `fields` since rc.5, and how they are refused without them. */
+export const STEPS_SINCE_RC5: readonly { request: Request; fields: object; refusal: string }[] = [
+  // The key 4 was deleted earlier.
+  {
+    request: ['PATCH trees/sparse/entries', { set: [{ key: '4', value: '1' }], delete: ['5'] }],
+    fields: { restore_members: true },
+    refusal: 'change_restores_members',
+  },
+  // A duplicate that is older than an unfinished sync does not keep it from ending.
+  {
+    request: ['POST trees/repeats/leaves', { leaves: ['8'], syncing: false }],
+    fields: { sync_base: 1, expected_version: 2 },
+    refusal: 'tree_syncing',
+  },
+];
+
 /** The fields that zkraft's answers have in common with the tests. */
 export interface Answer {
   readonly task_id: string;

@@ -20,6 +20,7 @@ import {
   type Kind,
   type Request,
   SAVED_PROOFS,
+  STEPS_SINCE_RC5,
 } from './data-set.ts';
 import { Network, PORTS, type Site, WEBHOOK_HOST } from './network.ts';
 
@@ -290,7 +291,7 @@ async function fill(network: Network, release: Release) {
 }
 
 /** Starts the network again, and records how the release itself continues from the stored data. */
-async function resume(network: Network, before: readonly Exchange[], ids: readonly string[]) {
+async function resume(network: Network, release: Release, before: readonly Exchange[], ids: readonly string[]) {
   await network.start();
   if (network.site.kind === 'cluster') await network.startJoinedWorker();
   const unfinished: Record<string, string[][]> = {};
@@ -306,10 +307,10 @@ async function resume(network: Network, before: readonly Exchange[], ids: readon
   // An identical submission finds its task by a keyed hash of its content.
   for (const request of submissions('1')) await exchange(request, ['http_status', 'task_id']);
   for (const name of ['fixed', 'lean']) await exchange([`POST trees/${name}/leaves`, { leaves: ['8'] }], CHANGE);
-  await exchange(['PATCH trees/sparse/entries', { set: [{ key: '4', value: '1' }], delete: ['5'] }], CHANGE);
   await exchange(['PATCH trees/deep/entries', { set: [{ key: `${LONG_KEY + 2n}`, value: '1' }] }], CHANGE);
-  // A duplicate that is older than an unfinished sync does not keep it from ending.
-  await exchange(['POST trees/repeats/leaves', { leaves: ['8'], syncing: false }], CHANGE);
+  const hasRecords = !['1.0.0-rc.3', '1.0.0-rc.4', '1.0.0-rc.5'].includes(release.version);
+  for (const { request, fields } of STEPS_SINCE_RC5)
+    await exchange([request[0], { ...request[1], ...(hasRecords && fields) }], CHANGE);
   await exchange(['POST trees/repeats/lookup', { leaf: '5' }]);
   await network.stop();
   return { exchanges, unfinished };
@@ -334,7 +335,11 @@ export async function recordNetwork(release: Release, kind: Exclude<Kind, 'backu
     }
     const stopped = join(parent, 'stopped');
     execFileSync('cp', ['-a', site.dir, stopped]);
-    const expected: Expected = { ...filled, ...(await resume(network, filled.exchanges, filled.unfinished)), origin };
+    const expected: Expected = {
+      ...filled,
+      ...(await resume(network, release, filled.exchanges, filled.unfinished)),
+      origin,
+    };
     rmSync(site.dir, { recursive: true });
     renameSync(stopped, site.dir);
     writeFileSync(network.path('expected.json'), JSON.stringify(expected, null, 2));

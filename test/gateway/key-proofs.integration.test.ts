@@ -7,6 +7,7 @@ import { requireBuiltInCircuit } from '../../src/prover/internal.ts';
 import type { CircuitVersion } from '../../src/store/index.ts';
 import { kindOf } from '../../src/tasks/index.ts';
 import { createApiKey } from '../store/support.ts';
+import { nextStep } from '../support/sync-steps.ts';
 import { gatewayOn, memoryArtifacts, type TestGateway, testGateway } from './support.ts';
 
 /** The numbers are recognizable, so that a test can search a response for them. */
@@ -138,8 +139,10 @@ describe('keys of sparse trees', () => {
     assert.deepEqual([written, skipped], [2, 0]);
     let changes = 0;
     const disturbed = await clientWith(['read', 'trees'], async (url, init) => {
-      if (init?.method === 'PATCH' && ++changes === 2)
-        await writer.changeEntries('blind', { delete: [0n] }, { syncing: false });
+      if (init?.method === 'PATCH' && ++changes === 2) {
+        const step = nextStep(await writer.getTree('blind'), false);
+        await writer.changeEntries('blind', { delete: [0n] }, step);
+      }
       return await fetch(url, init);
     });
     await assert.rejects(disturbed.importEntries('blind', keys, { merge: true, confirm: () => true }), {

@@ -46,7 +46,7 @@ const leafOf = (number: number): bigint => poseidon2(rowOf(number));
 const positionsOf = (leaves: readonly bigint[], wanted: readonly bigint[]): number[] =>
   [...leaves.keys()].filter((index) => wanted.includes(leaves[index] as bigint));
 
-const REPEATS = { allow_duplicates: true } as const;
+const REPEATS = { allow_duplicates: true, restore_members: true, reuse_positions: true } as const;
 
 async function treeOf(leaves: readonly bigint[], settings: NewTree = { depth: 10, row_length: 2 }): Promise<string> {
   const { tree_id: id } = await client.createTree(settings);
@@ -368,7 +368,7 @@ test('row_length rejects rows of another length, is replaced only by a sync, and
     await assert.rejects(request(), { code: 'invalid_leaf' });
   }
   assert.equal((await client.appendLeaves(id, [0n])).row_length, 2);
-  assert.equal((await client.updateLeaves(id, [], { row_length: 3, syncing: false })).row_length, 3);
+  assert.equal((await client.updateLeaves(id, [], { row_length: 3, syncing: true })).row_length, 3);
   assert.equal((await client.rollbackTree(id, 0)).row_length, null);
   await assert.rejects(client.createTree({ kind: 'sparse', row_length: 2 }), { code: 'wrong_tree_kind' });
   assert.equal((await client.createTree({ kind: 'sparse' })).member_count, undefined);

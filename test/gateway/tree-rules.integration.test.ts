@@ -6,6 +6,7 @@ import { ZkraftError } from '../../src/common/index.ts';
 import { createApiKey } from '../store/support.ts';
 import { fc } from '../support/fast-check.ts';
 import { scaled } from '../support/scale.ts';
+import { nextStep } from '../support/sync-steps.ts';
 import { gatewayOn, type TestGateway, testGateway } from './support.ts';
 
 /** An example of EIP-55, and the same with another last digit. */
@@ -49,7 +50,6 @@ describe('the rules of a change', () => {
     const property = fc.asyncProperty(fc.array(step, { minLength: 25, maxLength: 25 }), async (steps) => {
       const history = [{ leaves: [...range(140, 5), 5n, 6n], version: 1 }];
       let leaves = history[0]?.leaves as bigint[];
-      let isSyncing = false;
       const id = await create(leaves);
       for (const { type, writes, syncs, isAllowed } of steps) {
         const complete = history.at(-1)?.leaves as bigint[];
@@ -69,11 +69,11 @@ describe('the rules of a change', () => {
             continue;
           }
           ({ leaves } = target);
-          isSyncing = false;
           history.push({ leaves, version: outcome.version });
           continue;
         }
-        const options = { syncing: syncs || (isSyncing ? false : undefined), allow_duplicates: isAllowed };
+        const consent = { allow_duplicates: isAllowed, restore_members: true, reuse_positions: true };
+        const options = { ...nextStep(await client.getTree(id), syncs), ...consent };
         let changing: Promise<Tree>;
         if (type === 'append') {
           next.push(...writes.map(([, value]) => value));
@@ -97,7 +97,6 @@ describe('the rules of a change', () => {
           continue;
         }
         leaves = next;
-        isSyncing = syncs;
         if (!syncs) history.push({ leaves, version: outcome.version });
       }
       assert.deepEqual((await client.treeLeaves(id).next()).value.map(BigInt), leaves);
@@ -208,9 +207,35 @@ describe('the rules of a change', () => {
       await assert.rejects(client.appendLeaves(id, [6n], { ...options, row_length: 3 }), undeclared);
     }
     await client.appendLeaves(id, [9n]);
-    const replaced = await client.updateLeaves(id, [{ leaf_index: 0, leaf: 6n }], { syncing: false, row_length: 3 });
-    assert.equal(replaced.row_length, 3);
+    const replace = (syncing: boolean) =>
+      client.updateLeaves(id, [{ leaf_index: 0, leaf: 6n }], { syncing, row_length: 3 });
+    await assert.rejects(replace(false), undeclared);
+    assert.equal((await client.updateLeaves(id, [], nextStep(await replace(true), false))).row_length, 3);
     assert.equal((await client.removeLeaves(id, [0])).member_count, 0);
+  });
+
+  it('let only its own steps continue or end a sync, and anyone abandon it [mutant:sync-ended-by-anyone]', async () => {
+    const id = await create([1n]);
+    const append = (options: object) => client.appendLeaves(id, [3n], options);
+    await assert.rejects(client.appendLeaves(id, [], { syncing: false }), { code: 'invalid_leaves' });
+    const stale = { code: 'tree_version_conflict' };
+    await assert.rejects(append({ syncing: false, sync_base: 1, expected_version: 1 }), stale);
+    const step = nextStep(await client.appendLeaves(id, [2n], { syncing: true }));
+    for (const syncing of [true, false]) {
+      for (const fault of [
+        { sync_base: undefined },
+        { sync_base: 0 },
+        { expected_version: undefined },
+        { syncing: undefined },
+      ])
+        await assert.rejects(append({ ...step, syncing, ...fault }), { code: 'tree_syncing' });
+      await assert.rejects(append({ ...step, syncing, expected_version: 1 }), stale);
+    }
+    await assert.rejects(client.rollbackTree(id, 1, { syncing: true }), { code: 'tree_syncing' });
+    assert.equal((await send('POST', `trees/${id}/leaves?syncing=false`, '3\n')).code, 'tree_syncing');
+    assert.equal((await send('POST', `trees/${id}/leaves?syncing=true&sync_base=1&expected_version=2`, '3\n')).size, 3);
+    const { size, sync_base } = await client.rollbackTree(id, 1, { syncing: false });
+    assert.deepEqual([size, sync_base], [1, undefined]);
   });
 
   it('refuse a text body without any line break', async () => {

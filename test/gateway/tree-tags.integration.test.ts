@@ -8,6 +8,7 @@ import { fc } from '../support/fast-check.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { scaled } from '../support/scale.ts';
 import { sampleTask } from '../support/store-samples.ts';
+import { nextStep } from '../support/sync-steps.ts';
 import { gatewayOn, HOUR_MS, type TestGateway, testGateway } from './support.ts';
 
 const SHAPE = { kind: 'fixed', depth: 10, zeroValue: 0n } as const;
@@ -117,10 +118,14 @@ describe('tags and retention', () => {
           kept = (await retained(id)).filter((it) => kept.includes(it));
           await assertNothingLeaks(id);
         } else if (type === 'abandon' && leaves.length > 0) {
-          const syncing = { syncing: true };
-          await client.updateLeaves(id, [{ leaf_index: pick % leaves.length, leaf: 0n }], syncing);
-          await client.truncateTree(id, Math.min(count, leaves.length), syncing);
-          const { version: last } = await client.appendLeaves(id, range(70, 10_000), syncing);
+          const begun = await client.updateLeaves(id, [{ leaf_index: pick % leaves.length, leaf: 0n }], {
+            syncing: true,
+          });
+          const step = nextStep(await client.truncateTree(id, Math.min(count, leaves.length), nextStep(begun)));
+          const { version: last } = await client.appendLeaves(id, range(70, 10_000), {
+            ...step,
+            reuse_positions: true,
+          });
           await age(id, 25);
           await prune(MONTH_MS);
           await client.rollbackTree(id, last - 3);
@@ -139,7 +144,7 @@ describe('tags and retention', () => {
           await client.updateLeaves(id, [{ leaf_index: pick % leaves.length, leaf: BigInt(fresh) }]);
         } else if (leaves.length < 900) {
           next = [...leaves, ...range(count, fresh)];
-          await client.appendLeaves(id, range(count, fresh));
+          await client.appendLeaves(id, range(count, fresh), { reuse_positions: true });
         }
         fresh += count;
         if (next) kept.push(history.push(next) - 1);
@@ -177,11 +182,22 @@ describe('tags and retention', () => {
     await assert.rejects(client.treePath(id, 0, { tag: 'live', version: 2 }), { code: 'invalid_request' });
   });
 
+  it('keep a tree from being deleted unasked, but not after their own deletion', async () => {
+    const [id, untagged] = [await grown(1), await grown(1)];
+    for (const tree of [id, untagged]) await client.tagTree(tree, 'live');
+    await assert.rejects(client.deleteTree(id), { code: 'tree_has_tags', message: /live.*delete_tagged/ });
+    assert.equal((await client.treePath(id, 0, { tag: 'live' })).leaf, '1');
+    await client.deleteTree(id, { delete_tagged: true });
+    await client.untagTree(untagged, 'live');
+    await client.deleteTree(untagged);
+    for (const tree of [id, untagged]) await assert.rejects(client.getTree(tree), { code: 'tree_not_found' });
+  });
+
   it('never name an unfinished sync, and are at most 100', async () => {
     const id = await grown(1);
-    await client.appendLeaves(id, [2n], { syncing: true });
+    const begun = await client.appendLeaves(id, [2n], { syncing: true });
     await assert.rejects(client.tagTree(id, 'live'), { code: 'tree_syncing' });
-    await client.appendLeaves(id, [3n], { syncing: false });
+    await client.appendLeaves(id, [3n], nextStep(begun, false));
     await assert.rejects(client.treePath(id, 0, { version: 2 }), { code: 'tree_syncing', remedy: /^(?!.*rollback)/ });
     for (const number of range(100)) await client.tagTree(id, `t${number}`, { version: 1 });
     await assert.rejects(client.tagTree(id, 'live', { version: 1 }), /100 tags/);
@@ -221,7 +237,7 @@ describe('tags and retention', () => {
       }
       await assertNothingLeaks(id);
       charged.push((await client.getTree(id)).storage_bytes);
-      await client.deleteTree(id);
+      await client.deleteTree(id, { delete_tagged: true });
     }
     assert.ok((charged[1] as number) <= (charged[0] as number), `${charged}`);
   });

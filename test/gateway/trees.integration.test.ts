@@ -29,6 +29,8 @@ interface CallOptions {
 const range = (count: number, first = 1): number[] => Array.from({ length: count }, (_, i) => first + i);
 const lines = (leaves: readonly (number | bigint)[]): string => leaves.map((leaf) => `${leaf}\n`).join('');
 
+const RECORD_BYTES = '(SELECT coalesce(sum(length(content)), 0)::int FROM tree_departures WHERE tree_id = $1)';
+
 describe('stored trees', () => {
   let postgres: TestPostgres;
   let connectionString: string;
@@ -220,10 +222,14 @@ describe('stored trees', () => {
           const cursor = type === 'cursor' ? `step ${i}` : given.cursor;
           const send = (method: string, path: string, body: object | string) => {
             const fields = { resulting_root: `${model.root}`, ...(cursor !== undefined && { cursor }) };
+            const consent = { allow_duplicates: true, restore_members: true, reuse_positions: true };
+            const query = Object.keys(consent)
+              .map((field) => `${field}=true`)
+              .join('&');
             const options = { via: i % 2 ? first : second };
             if (typeof body === 'object')
-              return ok(method, `/${id}/${path}`, { ...body, ...fields, allow_duplicates: true }, options);
-            return ok(method, `/${id}/${path}?allow_duplicates=true&${new URLSearchParams(fields)}`, body, options);
+              return ok(method, `/${id}/${path}`, { ...body, ...fields, ...consent }, options);
+            return ok(method, `/${id}/${path}?${query}&${new URLSearchParams(fields)}`, body, options);
           };
           let written: bigint[] = [];
           let tree: Record<string, unknown>;
@@ -269,7 +275,8 @@ describe('stored trees', () => {
              (count(*) - count(DISTINCT page_id) FILTER (WHERE content <> ''))::int AS stale,
              coalesce(sum(length(content) / 6) FILTER (WHERE page_id < 0), 0)::int AS entries,
              coalesce(sum(length(content)), 0)::int
-               + (SELECT sum(256 + coalesce(length(cursor), 0))::int FROM tree_versions WHERE tree_id = $1) AS bytes
+               + (SELECT sum(256 + coalesce(length(cursor), 0))::int FROM tree_versions WHERE tree_id = $1)
+               + ${RECORD_BYTES} AS bytes
            FROM tree_pages WHERE tree_id = $1`,
           id,
         );
@@ -351,7 +358,7 @@ describe('stored trees', () => {
                   .map(({ key }) => key)
               : edits.flatMap(([key, value]) => (value === null ? key : []));
           const body = { set: set.map(({ key, value }) => entry(key, value)), delete: deleted.map(String) };
-          const response = await call('PATCH', `/${id}/entries`, { ...body, cursor: `${i}` });
+          const response = await call('PATCH', `/${id}/entries`, { ...body, cursor: `${i}`, restore_members: true });
           const changing = at(-1).change({ set, delete: deleted });
           if (response.json.code === 'key_collision') {
             await assert.rejects(changing);
@@ -501,7 +508,7 @@ describe('stored trees', () => {
     const { version, storage_bytes: counted } = (await replace(1)).json;
     const [stored] = await sql(
       `SELECT (SELECT sum(length(content)) FROM tree_pages WHERE tree_id = $1)::int
-         + sum(256 + coalesce(length(updates), 0))::int AS bytes FROM tree_versions WHERE tree_id = $1`,
+         + ${RECORD_BYTES} + sum(256 + coalesce(length(updates), 0))::int AS bytes FROM tree_versions WHERE tree_id = $1`,
       id,
     );
     assert.deepEqual([version, counted], [2, stored.bytes]);
@@ -524,7 +531,7 @@ describe('stored trees', () => {
     }
     assert.equal((await ok('POST', '/t/rollback', { to_version: 1 })).root, roots['11 22']);
     assert.deepEqual((await read('/t/versions/3')).change, { type: 'rollback', to_version: 1 });
-    assert.equal((await ok('POST', '/t/leaves', '44\n')).root, roots['11 22 44']);
+    assert.equal((await ok('POST', '/t/leaves?reuse_positions=true', '44\n')).root, roots['11 22 44']);
     assertError(await call('POST', '/t/lookup', { leaf: '33' }), 404, 'leaf_not_found', /version 4/);
     assert.equal((await ok('POST', '/t/lookup', { leaf: '33', root: dropped })).leaf_index, 2);
     assertError(await call('GET', `/t/path?leaf_index=0&version=2&root=${dropped}`), 400, 'invalid_request', /^root /);
@@ -824,7 +831,7 @@ describe('stored trees', () => {
     );
     const { root } = await read('/t');
     const retry = (expected: string) =>
-      call('POST', `/t/leaves?expected_root=${expected}`, '6\n', { idempotencyKey: 'k' });
+      call('POST', `/t/leaves?reuse_positions=true&expected_root=${expected}`, '6\n', { idempotencyKey: 'k' });
     assert.deepEqual([(await retry(root)).status, (await retry(root)).status], [200, 200]);
     assert.equal((await retry('1')).json.code, 'idempotency_conflict');
   });
@@ -869,7 +876,7 @@ describe('stored trees', () => {
     assert.equal(await read('/t/leaves'), '6\n2\n');
     await sql(`UPDATE tree_versions SET pruned_at = pruned_at - interval '25 hours'`);
     await prune(1);
-    assert.equal((await ok('PATCH', '/t/leaves', update(1, 5), { idempotencyKey: 'c' })).version, 4);
+    assert.equal((await ok('PATCH', '/t/leaves', update(1, 7), { idempotencyKey: 'c' })).version, 4);
   });
 
   test('concurrent changes through two gateways are serialized', async () => {
@@ -1026,7 +1033,7 @@ describe('stored trees', () => {
     assert.notEqual(await createTree(), id);
     await extraGateway(t, { maintenanceIntervalMs: 20 });
     await eventually(async () => assert.deepEqual(await sql('SELECT FROM trees WHERE id = $1', id), []));
-    for (const table of ['tree_pages', 'tree_versions'])
+    for (const table of ['tree_pages', 'tree_versions', 'tree_departures'])
       assert.deepEqual(await sql(`SELECT FROM ${table} WHERE tree_id = $1`, id), []);
     assert.equal(await read('/u/leaves'), '1\n');
   });

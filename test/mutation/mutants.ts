@@ -949,6 +949,43 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/store/trees/index.ts', find: 'if (!change.restoreMembers)', replace: 'if (false)' }],
   },
   {
+    id: 'member-returns-unasked',
+    description: 'A leaf that has left a tree returns without restore_members.',
+    edits: [
+      {
+        file: 'src/store/trees/consent.ts',
+        find: 'if (length === 0) count += 1;',
+        replace: 'if (length < 0) count += 1;',
+      },
+    ],
+  },
+  {
+    id: 'key-returns-unasked',
+    description: 'A key that has left a sparse tree returns without restore_members.',
+    edits: [{ file: 'src/store/trees/consent.ts', find: '? formerKeys.has(i) :', replace: '? false :' }],
+  },
+  {
+    id: 'index-reused-unasked',
+    description: 'An append fills an index that held another member without reuse_positions.',
+    edits: [{ file: 'src/store/trees/consent.ts', find: 'if (!reusePositions)', replace: 'if (false)' }],
+  },
+  {
+    id: 'sync-departures-forgotten',
+    description: 'The members that a sync removes before its last step are not recorded.',
+    edits: [{ file: 'src/store/trees/index.ts', find: 'mayLoseMembers = endsSync ||', replace: 'mayLoseMembers =' }],
+  },
+  {
+    id: 'sync-ended-by-anyone',
+    description: 'Any change with syncing continues or ends an unfinished sync.',
+    edits: [
+      {
+        file: 'src/store/trees/change-rules.ts',
+        find: 'syncBase === tree.syncBase && expectedVersion !== undefined',
+        replace: 'true',
+      },
+    ],
+  },
+  {
     id: 'tagged-version-pruned',
     description: 'Pruning removes a version that has a tag.',
     edits: [
