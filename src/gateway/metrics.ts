@@ -87,7 +87,7 @@ export function createGatewayMetrics(
     }),
     maintenanceFailures: new Counter({
       name: 'gateway_maintenance_failures_total',
-      help: 'Database cleanup steps that failed, or were skipped because a clock may be wrong, by operation: report, erase_inputs, prune_tasks, prune_history, prune_statistics, remove_files, check_files, count_members, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
+      help: 'Database cleanup steps that failed, or were skipped because a clock may be wrong, by operation: report, erase_inputs, prune_tasks, prune_history, prune_statistics, remove_files, check_files, count_members, derive_records, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
       labelNames: ['operation'],
       registers,
     }),

@@ -340,7 +340,7 @@ test('a repeated removal returns its original positions, also after the member h
   const id = await treeOf([leafOf(1), leafOf(2), leafOf(1)]);
   const key = { idempotencyKey: randomUUID() };
   const original = await client.removeMembers(id, [{ row: rowOf(1) }], key);
-  await client.appendLeaves(id, [leafOf(1)], { row_length: 2 });
+  await client.appendLeaves(id, [leafOf(1)], { row_length: 2, restore_members: true });
   while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
   await assert.rejects(client.treeVersion(id, original.version), { code: 'tree_version_not_found' });
   const replay = await client.removeMembers(id, [{ row: rowOf(1).map((value) => `0x${value.toString(16)}`) }], key);
