@@ -315,7 +315,7 @@ export const entriesBody = Type.Object(
         description: `up to ${UPDATES_MAX} keys to delete; an absent key is ignored`,
       }),
     ),
-    protect_values: Type.Optional(
+    protect_values: guard(
       Type.Boolean({
         description:
           'whether giving a key a value that it has lost also needs restore_members (default false); imports set it',

@@ -22,7 +22,7 @@ const EMPTY_ENDINGS = [['\r\n'], ['Content-Length: 0\r\n\r\n'], [`${CHUNKED}0\r\
 /** The optional fields that accept null. A new one belongs here only if omitting it drops no check, limit or binding. */
 const SUBMISSION = ['priority', 'fresh', 'metadata'];
 const SELECTION = ['leaf_index', 'leaf', 'row', 'key'];
-const CHANGE = ['cursor', 'allow_duplicates'];
+const CHANGE = ['cursor', 'allow_duplicates', 'restore_members', 'reuse_positions'];
 const REGISTRATION = ['wasm', 'signal_declarations', 'public_inputs', 'sample_input', 'sample_witness', 'timeout'];
 const WEBHOOK = ['headers', 'allow_plaintext', 'event_types', 'description', 'enabled', 'secret'];
 const HARMLESS: Readonly<Record<string, readonly string[]>> = {
@@ -34,7 +34,8 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
   'PATCH /trees/{id}/leaves': ['updates', 'remove', 'leaf', 'row', 'report_replaced', ...CHANGE],
   'PATCH /trees/{id}/entries': ['set', 'delete', ...CHANGE],
   'POST /trees/{id}/truncate': CHANGE,
-  'POST /trees/{id}/rollback': ['restore_members', ...CHANGE],
+  'POST /trees/{id}/rollback': CHANGE,
+  'POST /trees/{id}/preview': ['leaves', 'set'],
   'POST /trees/{id}/lookup': SELECTION,
   'POST /uploads': ['part_bytes'],
   'POST /circuits': REGISTRATION,

@@ -316,7 +316,7 @@ describe('transition chains', () => {
     await client.appendLeaves(treeId, [], { cursor: 'b' });
     await client.appendLeaves(treeId, [3n, 4n]);
     await client.rollbackTree(treeId, 4);
-    await client.appendLeaves(treeId, [5n]);
+    await client.appendLeaves(treeId, [5n], { reuse_positions: true });
     const linksOf = async (from: number, to: number) =>
       (await finish((await prove(treeId, from, to)).task_id)).map(({ link }) => [
         link?.sequence,
