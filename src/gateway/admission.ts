@@ -345,7 +345,10 @@ export function addAdmission(api: HttpServer, resources: Resources, quotas: Quot
   });
   api.removeContentTypeParser('application/json');
   api.addContentTypeParser('application/json', readJson);
-  api.addHook('preHandler', (request) => request.admission.enterSlot(isDeletion(request) ? 'deletions' : 'handlers'));
+  api.addHook('preHandler', async (request) => {
+    await request.admission.enterSlot(isDeletion(request) ? 'deletions' : 'handlers');
+    if (canUndoLaterChanges(request)) await requireWaitingClient(request);
+  });
   api.addHook('onSend', async ({ admission, method }, _reply, payload) => {
     // A request that access control rejected holds nothing.
     if (admission === undefined) return;
@@ -354,6 +357,22 @@ export function addAdmission(api: HttpServer, resources: Resources, quotas: Quot
     if (method === 'GET') admission.reserveResponse(bytes);
     admission.settle('answered');
   });
+}
+
+/** Returns whether a request could do harm if it ran late. A request about tasks affects only those that it names or creates. */
+const canUndoLaterChanges = ({ method, routeOptions: { config } }: FastifyRequest): boolean =>
+  method !== 'GET' && method !== 'HEAD' && config.scope !== 'submit' && config.scope !== 'cancel';
+
+/**
+ * Rejects with `cancelled` if the client has closed the connection. A gateway that was frozen finds such requests in
+ * its sockets, and their clients may have repeated them elsewhere and made further changes since.
+ */
+async function requireWaitingClient({ raw: { socket } }: FastifyRequest): Promise<void> {
+  // Node.js reads the end of a connection only in the iteration of the event loop after the one that read the request.
+  await nextTurn();
+  await nextTurn();
+  if (!socket.destroyed && !socket.writableEnded) return;
+  throw new ZkraftError('cancelled', 'the client closed the connection before the request was executed');
 }
 
 async function reserveAuditRow({ admission }: FastifyRequest): Promise<void> {

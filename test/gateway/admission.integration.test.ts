@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
 import { after, before, type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
@@ -416,4 +417,23 @@ test('an owner at its share of the cache of inline trees is served without cachi
     return builds.mock.callCount();
   };
   assert.deepEqual([await buildsFor(eve, '1234'), await buildsFor(eve, '1234'), await buildsFor(bob, '11')], [4, 2, 1]);
+});
+
+test('a gateway does not execute a change whose client gave up before the gateway read it', async (t) => {
+  const { eve } = await setUp(t);
+  await eve.call('POST', '/trees/t/leaves', LEAF);
+  const state = async () => ({ ...(await eve.call('GET', '/trees/t')).json, request_id: undefined });
+  const before = await state();
+  const requests = [
+    ['DELETE /trees/t', [], ''],
+    ['PUT /trees/t/tags/late', [JSON_TYPE, 'Content-Length: 2'], '{}'],
+  ] as const;
+  for (const [line, headers, body] of requests) {
+    const socket = eve.start(line, headers, body);
+    // The gateway shares this thread, so it finds the request and the end of the connection together, as after a freeze.
+    await once(socket, 'connect');
+    socket.destroy();
+  }
+  await sleep(300);
+  assert.deepEqual(await state(), before);
 });
