@@ -1,7 +1,7 @@
 /** Caching of circuit lookups in the gateway. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Circuits } from '../../src/gateway/circuits/cache.ts';
+import { Circuits, untilCachesExpire } from '../../src/gateway/circuits/cache.ts';
 import type { CircuitStore, CircuitVersion, NetworkArtifacts } from '../../src/store/index.ts';
 
 const ready = {
@@ -18,7 +18,8 @@ function cacheOver(...results: CircuitStore['findVersion'][]): Circuits {
   return new Circuits({ circuits: { findVersion } } as NetworkArtifacts, { allowsSingleParty: true });
 }
 
-test('concurrent lookups of a circuit share one database read', async () => {
+test('concurrent lookups of a circuit share one database read', async (t) => {
+  t.mock.method(performance, 'now', () => 1);
   const circuits = cacheOver(async () => ready);
   const found = await Promise.all(Array.from({ length: 100 }, () => circuits.merkle(20)));
   assert.ok(found.every((circuit) => circuit === ready));
@@ -39,17 +40,31 @@ test('the gateway caches a ready circuit version, but not a missing version, a s
   assert.equal(await circuits.merkle(20), ready);
 });
 
-test('the result of a lookup that started before the circuit changed is not cached', async () => {
-  const rotated = { ...ready, digest: 'cd'.repeat(32) };
-  const circuits = cacheOver(
-    async () => ready,
-    async () => rotated,
-  );
-  const earlier = circuits.merkle(20);
-  circuits.invalidate('merkle-20');
-  assert.equal(await earlier, ready);
-  assert.equal(await circuits.merkle(20), rotated);
-});
+for (const end of ['before the change', 'just before the submission', 'after the submission']) {
+  test(`a submission that follows a change does not use an earlier lookup that ends ${end}`, async () => {
+    const rotated = { ...ready, digest: 'cd'.repeat(32) };
+    let finish = (): void => {};
+    const slow = new Promise<CircuitVersion>((resolve) => {
+      finish = () => resolve(ready);
+    });
+    const circuits = cacheOver(
+      () => slow,
+      async () => rotated,
+    );
+    const earlier = circuits.merkle(20);
+    const finishIf = async (moment: string): Promise<void> => {
+      if (moment !== end) return;
+      finish();
+      assert.equal(await earlier, ready);
+    };
+    await finishIf('before the change');
+    await untilCachesExpire();
+    await finishIf('just before the submission');
+    const later = circuits.merkle(20);
+    await finishIf('after the submission');
+    assert.equal(await later, rotated);
+  });
+}
 
 test("an owner's many versions do not evict another owner's version or key [mutant:gateway-circuits-unshared]", async (t) => {
   t.mock.method(performance, 'now', () => 1);

@@ -856,6 +856,20 @@ describe('circuits and versions', () => {
     assert.equal(await survivesCleanup(0), true);
   });
 
+  test('once a registration is ready, no gateway gives a new task to the replaced version', async () => {
+    const client = alice.via(front);
+    const versionOf = async () => (await client.task(await client.prove('c'))).circuit_version;
+    await alice.add('c');
+    const { json } = await alice.register('c', { zkey: 'corrected' });
+    const registrationOf = () => alice.ok(`GET /registrations/${json.registration_id}`);
+    // The submissions keep the other gateway's cache filled.
+    await until(async () => {
+      await versionOf();
+      return (await registrationOf()).status === 'ready';
+    });
+    assert.equal(await versionOf(), (await registrationOf()).circuit_version);
+  });
+
   test('a second gateway keeps accepting tasks during a staged key rotation, and each task keeps its circuit version', async () => {
     const old = await pinMerkle(store.artifacts, 4);
     const client = alice.via(front);
@@ -871,13 +885,13 @@ describe('circuits and versions', () => {
     assert.deepEqual([await versionOf(), await versionOf({ circuit_version: staged })], [old, staged]);
     assertError(await admin.call(`POST /circuits/merkle-4/versions/${old}/retire`), 409, 'circuit_in_use');
     await admin.ok(`POST /circuits/merkle-4/versions/${staged}/activate`);
-    assert.equal(await versionOf({ circuit_version: old }), old);
+    assert.deepEqual([await versionOf(), await versionOf({ circuit_version: old })], [staged, old]);
     const revalidated = await client.ok('GET /circuits/merkle-4/verification-key', undefined, {
       'if-none-match': oldKey.headers.get('etag'),
     });
     assert.deepEqual(revalidated, { zkey: sha256Hex('ceremony') });
     await admin.ok(`POST /circuits/merkle-4/versions/${old}/retire`);
-    await until(async () => (await versionOf()) === staged);
+    assertError(await client.merkle(4, { circuit_version: old }), 410, 'circuit_retired');
 
     assert.equal((await client.task(await client.merkle(4))).trusted_setup, 'ceremony');
     assert.deepEqual({ ...(await client.task(await retry())), request_id: original.request_id }, original);

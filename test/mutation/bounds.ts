@@ -227,8 +227,8 @@ const GATEWAY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/gateway/circuits/cache.ts',
-        find: 'set(key, circuit, owner,',
-        replace: 'set(key, circuit, undefined,',
+        find: 'set(key, lookup, owner,',
+        replace: 'set(key, lookup, undefined,',
       },
     ],
   },

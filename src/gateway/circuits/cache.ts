@@ -1,9 +1,10 @@
 /**
  * Looks up circuit versions and their verification keys, and decides which versions accept tasks.
  *
- * Submissions use a cache, so a gateway can accept tasks for a version for up to `CACHE_TTL_MS` after another process
- * replaces, suspends or retires the version. Rejections are never cached.
+ * Submissions use a short-lived cache. A request that replaces, suspends or retires a version responds only when that
+ * cache has expired in every gateway, so no later submission gets the version. Rejections are never cached.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { FairCache, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { merkleCircuitId, reservingFamily, sparseCircuitId } from '../../prover/internal.ts';
@@ -17,7 +18,10 @@ import {
 import type { GatewayOptions } from '../options.ts';
 import { requestKeys } from './key-provider.ts';
 
-const CACHE_TTL_MS = 1_000;
+/** Time for which submissions share a lookup, counted from its start. */
+const CACHE_TTL_MS = 100;
+/** A timer can fire slightly early. */
+const TIMER_MARGIN_MS = 5;
 const VERSIONS_MAX = 512;
 const KEYS_MAX = 64;
 /** Limit on the signals that the manifests in one cache list. A signal takes up to about 300 bytes. */
@@ -26,17 +30,25 @@ const SIGNALS_MAX = 2 ** 17;
 const sizeOf = ({ manifest: { publicSignals, publicInputs = [], privateInputs = [] } }: PinnedCircuit): number =>
   publicSignals.length + publicInputs.length + privateInputs.length;
 
+/** Resolves when no gateway uses a lookup that began before the call. Call it after a change has been committed. */
+export const untilCachesExpire = (): Promise<void> => sleep(CACHE_TTL_MS + TIMER_MARGIN_MS);
+
+interface Lookup {
+  readonly circuit: Promise<PinnedCircuit>;
+  readonly expiresMs: number;
+}
+
 export class Circuits {
   readonly #artifacts: NetworkArtifacts;
   readonly #allowsSingleParty: boolean;
   readonly #keyProvider: GatewayOptions['keyProvider'];
   /** Versions that accept tasks, by circuit ID, requested version and owner. */
-  readonly #usable = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, sizeMax: SIGNALS_MAX, ttlMs: CACHE_TTL_MS });
+  readonly #usable = new FairCache<Lookup>({ max: VERSIONS_MAX, sizeMax: SIGNALS_MAX });
   /**
    * Lookups in flight, shared by concurrent requests. The lookups are kept outside `#usable`, so that requests for
    * unknown IDs cannot evict cached versions.
    */
-  readonly #lookups = new Map<string, Promise<CircuitVersion>>();
+  readonly #lookups = new Map<string, Lookup>();
   /** Circuit versions by manifest digest. Entries do not expire, because a manifest never changes. */
   readonly #manifests = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, sizeMax: SIGNALS_MAX });
   readonly #keys = new FairCache<Uint8Array>({ max: KEYS_MAX });
@@ -56,20 +68,25 @@ export class Circuits {
    */
   async forTask(owner: string | undefined, circuitId: string, version?: string): Promise<PinnedCircuit> {
     const key = [circuitId, version, owner].join(' ');
-    const cached = this.#usable.get(key);
-    if (cached) return cached;
-    const lookup = this.#lookups.get(key) ?? this.get(owner, circuitId, version);
+    const nowMs = performance.now();
+    const shared = this.#lookups.get(key) ?? this.#usable.get(key);
+    if (shared && nowMs < shared.expiresMs) return await shared.circuit;
+    const lookup = { circuit: this.#readUsable(owner, circuitId, version), expiresMs: nowMs + CACHE_TTL_MS };
     this.#lookups.set(key, lookup);
     try {
-      const circuit = await lookup;
-      const error = statusError(circuit) ?? this.#setupError(circuit);
-      if (error) throw error;
-      // Do not cache the result if `invalidate` removed the lookup, because the result may be out of date.
-      if (this.#lookups.get(key) === lookup) this.#usable.set(key, circuit, owner, sizeOf(circuit));
+      const circuit = await lookup.circuit;
+      this.#usable.set(key, lookup, owner, sizeOf(circuit));
       return circuit;
     } finally {
       if (this.#lookups.get(key) === lookup) this.#lookups.delete(key);
     }
+  }
+
+  async #readUsable(owner: string | undefined, circuitId: string, version?: string): Promise<PinnedCircuit> {
+    const circuit = await this.get(owner, circuitId, version);
+    const error = statusError(circuit) ?? this.#setupError(circuit);
+    if (error) throw error;
+    return circuit;
   }
 
   #setupError({ circuitId, manifest }: PinnedCircuit): ZkraftError | undefined {
@@ -102,13 +119,6 @@ export class Circuits {
         : `--depth ${depth} --publish, or request a depth that GET /api/v1/circuits lists (--depth on the command line)`;
     const message = `no keys are published for depth ${depth}`;
     throw new ZkraftError('circuit_unavailable', message, { field: 'depth', remedy: `run zkraft setup ${remedy}` });
-  }
-
-  /** Makes the next submission for this circuit ID read the database. */
-  invalidate(circuitId: string): void {
-    for (const cache of [this.#usable, this.#lookups]) {
-      for (const key of [...cache.keys()]) if (key.startsWith(`${circuitId} `)) cache.delete(key);
-    }
   }
 
   /**

@@ -21,6 +21,7 @@ import { liveOf } from '../diagnosis.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
 import { INPUT_JSON_LIMITS, inputValuesMax, readWitness } from '../tasks/prove-request.ts';
+import { untilCachesExpire } from './cache.ts';
 import type { CircuitRouteDependencies } from './routes.ts';
 import { type Validators, validationDiskBytes, validationDiskFull } from './validators.ts';
 
@@ -61,15 +62,18 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
   const { circuits, uploads } = deps;
   const { registrations } = deps.artifacts;
 
-  const describe = (request: FastifyRequest, registration: Registration | undefined) => {
+  const describe = async (request: FastifyRequest, registration: Registration | undefined) => {
     if (registration === undefined) {
       const message = 'registration not found';
       const remedy = 'use the registration_id returned by one of your requests in the last day';
       throw new ZkraftError('registration_not_found', message, { field: 'id', remedy });
     }
     const { id, circuitId, status, stage, progress, error, digest } = registration;
-    // Invalidate the cache, because a client that sees `ready` expects its next task to use the new version.
-    if (status === 'ready') circuits.invalidate(circuitId);
+    if (status === 'ready') {
+      // A client that sees `ready` expects its next task to use the new version.
+      request.admission.leaveSlot();
+      await untilCachesExpire();
+    }
     return successBody(request, {
       registration_id: id,
       circuit_id: circuitId,

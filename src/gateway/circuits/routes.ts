@@ -11,7 +11,7 @@ import { encodeManifest } from '../../prover/internal.ts';
 import type { AuditContext, CircuitVersion, NetworkArtifacts } from '../../store/index.ts';
 import { actorOf, BUILT_IN_NOTE, checkMayChange } from '../caller.ts';
 import { cursorAfter } from '../cursors.ts';
-import { type Circuits, requireArtifacts } from './cache.ts';
+import { type Circuits, requireArtifacts, untilCachesExpire } from './cache.ts';
 import { setupHeaders } from './onchain-routes.ts';
 import { describeCircuit } from './response.ts';
 
@@ -177,8 +177,10 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
     const version = await circuits.get(request.owner, request.params.id, digest, false);
     checkMayChange(request, version);
     await apply(version, actorOf(request));
-    circuits.invalidate(version.circuitId);
-    return circuitResponse(request, version.circuitId, version.digest, deps);
+    const response = await circuitResponse(request, version.circuitId, version.digest, deps);
+    request.admission.leaveSlot();
+    await untilCachesExpire();
+    return response;
   };
 
   api.post(
@@ -227,7 +229,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'activateCircuitVersion',
         summary: 'Make a version the default for new tasks',
-        description: `Every gateway applies the change within about a second. Existing tasks keep their version. Add a retired version again first. ${BUILT_IN_NOTE}`,
+        description: `Every gateway applies the change before the response is sent. Existing tasks keep their version. Add a retired version again first. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.versionParams,
         querystring: noQuery,
