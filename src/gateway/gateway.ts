@@ -62,7 +62,7 @@ export interface Gateway extends AsyncDisposable {
  */
 const RETIRED_FILES_GRACE_MS = 600_000;
 const REGISTRATION_RETENTION_MS = 86_400_000;
-/** Time for which daily totals, the operators' audit rows and revoked or expired API keys are kept: five years. */
+/** Time for which daily totals, the operators' audit rows and expired API keys are kept: five years. */
 const HISTORY_RETENTION_MS = 1_826 * 86_400_000;
 
 /** Returns the name under which a gateway reports. It has the address, if one is set, so that gateways on one machine and port differ. */

@@ -50,7 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'first-key-pruned',
     description: 'The revoked first API key is pruned, so that the next start stores it again.',
-    edits: [{ file: 'src/store/admin/prune.ts', find: 'NOT is_first AND ', replace: '' }],
+    edits: [{ file: 'src/store/admin/prune.ts', find: 'WHERE expires_at', replace: 'WHERE revoked_at' }],
   },
   {
     id: 'emptied-database-migrated',

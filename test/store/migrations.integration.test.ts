@@ -197,7 +197,7 @@ describe('migrations', () => {
     assert.deepEqual(await execute(url, 'SELECT action FROM audit'), [{ action: 'key.create' }]);
   });
 
-  test('a revoked first key stays revoked after other revoked keys have been pruned [mutant:first-key-pruned]', async () => {
+  test('a revoked first key stays revoked after the history has been pruned [mutant:first-key-pruned]', async () => {
     const [url, { key, hash }] = [await empty(), newApiKey()];
     const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };
     const first = await openTestStore(options);
@@ -208,7 +208,7 @@ describe('migrations', () => {
     const second = await openTestStore(options);
     const [live, kept] = [await second.keys.findLive(hash), await second.keys.list(undefined, 10)];
     await second.close();
-    assert.deepEqual([live, kept.map(({ name }) => name)], [undefined, ['operator']]);
+    assert.deepEqual([live, kept.map(({ name }) => name)], [undefined, ['operator', 'acme']]);
   });
 
   test('a running service does not create the schema again in a database that has been emptied [mutant:emptied-database-migrated]', async () => {

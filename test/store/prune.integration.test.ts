@@ -83,7 +83,7 @@ describe('prune', () => {
     assert.equal(await count(`audit WHERE action = 'key.create'`), 1, 'audit rows about API keys should be kept');
   });
 
-  test('daily totals, audit rows of operators and unusable API keys expire [mutant:history-kept]', async () => {
+  test('daily totals, audit rows of operators and expired API keys are deleted, but not revoked keys [mutant:history-kept]', async () => {
     for (const days of [400, 1]) {
       const at = `now() - interval '${days} days'`;
       await client.query(`
@@ -94,7 +94,7 @@ describe('prune', () => {
         FROM (VALUES (${at}, NULL), (NULL, ${at}), (NULL, NULL)) AS ends`);
     }
     assert.equal(await store.tasks.pruneHistory(365 * DAY_MS), false);
-    assert.deepEqual([await count('audit'), await count('owner_usage'), await count('api_keys')], [1, 1, 4]);
+    assert.deepEqual([await count('audit'), await count('owner_usage'), await count('api_keys')], [1, 1, 5]);
   });
 
   test('statistics and queue samples expire after 25 hours [mutant:statistics-kept]', async () => {

@@ -85,8 +85,8 @@ export async function pruneStep(run: Run, cutoff: Date): Promise<Pruned | undefi
 }
 
 /**
- * Deletes some audit rows of any kind, revoked or expired API keys and daily totals that are older than `retentionMs`.
- * Returns whether more may remain.
+ * Deletes some audit rows of any kind, expired API keys and daily totals that are older than `retentionMs`. Returns
+ * whether more may remain. A revoked key stays until it expires, because a restore must be able to keep its revocation.
  */
 export async function pruneHistory(run: Run, retentionMs: number): Promise<boolean> {
   const before = ago(param(retentionMs));
@@ -95,7 +95,7 @@ export async function pruneHistory(run: Run, retentionMs: number): Promise<boole
     WITH audit_rows AS (${deleteAuditRows({ before, condition: sql`true`, limit })}
     ), keys AS (
       DELETE FROM api_keys WHERE id = ANY(ARRAY(
-        SELECT id FROM api_keys WHERE NOT is_first AND least(revoked_at, expires_at) <= ${before} LIMIT ${limit}))
+        SELECT id FROM api_keys WHERE expires_at <= ${before} LIMIT ${limit}))
       RETURNING 1
     ), days AS (
       DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
