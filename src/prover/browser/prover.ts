@@ -41,7 +41,7 @@ interface LoadedKey {
   /** Settles when the shards have validated their points. */
   readonly loading: Promise<unknown>;
   /** The witness calculator that the lead has compiled. */
-  wasm?: StoredFile;
+  wasm?: StoredFile | undefined;
   isWarm?: boolean;
 }
 
@@ -227,6 +227,8 @@ export class PageProver implements BrowserProver {
         }
         return await use(key);
       } catch (error) {
+        // A damaged calculator can fail as a wrong input does, so the next call obtains the file again.
+        if (wasm) key.wasm = undefined;
         // The next call must not find a key that is half loaded. A fault of the key also explains the other faults.
         if (HARMLESS_CODES.includes(ZkraftError.from(error).code)) await key.loading;
         throw error;

@@ -379,6 +379,19 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     await assertValid(await prove(page));
   });
 
+  it('forgets a damaged calculator that compiles, although the intact file has the same ETag', async (t) => {
+    const { wasm: damaged } = await cachedCompile({ text: SOURCE.replace('b != 0', 'b != 7') });
+    const { site, page } = await open(t);
+    // Without a Content-Length, the two responses have the same headers.
+    const serve = (wasm: Uint8Array): void => {
+      site.files['/circuit.wasm'] = (response) => response.writeHead(200, { etag: '"same"' }).end(wasm);
+    };
+    serve(damaged);
+    assert.equal((await fail(page, {})).code, 'unsatisfied_constraint');
+    serve(files.wasm);
+    await assertValid(await prove(page));
+  });
+
   it('keeps eight keys loaded, and frees them for the ninth', async (t) => {
     const versions = Array.from({ length: 9 }, (_, i) => {
       return [
