@@ -24,7 +24,7 @@ import {
 } from '../formats/index.ts';
 import type { CircuitInput, InputSignal } from '../types.ts';
 import { describeCallers, extendChain, type InstanceLine, type TemplateLine } from './call-chain.ts';
-import { fnv1a64, inputError, readSignals } from './input.ts';
+import { fnv1a64, inputError, readSignals, signalNameHash } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, memoryExceeded } from './limits.ts';
 import { PAGE_BYTES, readSections, writeSections } from './module.ts';
@@ -447,12 +447,15 @@ class CalculatorInstance {
    * input sizes.
    */
   checkLengths(signals: ReadonlyMap<string, readonly bigint[]>): void {
-    const { getInputSignalSize, getInputSize } = this.#exports;
+    const { getInputSignalSize, getInputSize, getWitnessSize } = this.#exports;
+    // Before circom 2.0.4, only the input table has the lengths. The surplus values of one signal would fill the next.
+    const table = getInputSignalSize ? undefined : readInputTable(this.image(getWitnessSize()), 0);
+    const lengths = table && new Map(table.map(({ nameHash, length }) => [nameHash, length]));
     let given = 0;
     for (const [name, { length }] of signals) {
       const { high, low } = fnv1a64(name);
       // The size is 0 both for an unknown name and for an empty array of signals.
-      const size = getInputSignalSize?.(high, low) ?? length;
+      const size = getInputSignalSize?.(high, low) ?? lengths?.get(signalNameHash(name)) ?? length;
       if (length !== size) {
         if (size <= 0) throw unknownSignal(name);
         throw inputError(name, `has ${length} values; the circuit expects ${size}`, { expected: size, given: length });

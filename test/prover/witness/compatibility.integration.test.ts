@@ -158,6 +158,7 @@ for (const [release, compiler] of Object.entries(COMPILERS)) {
         [{ ...GOOD, a: '98765432x' }, 'invalid_input', /^a is not an integer/],
         [{ m: GOOD.m, b: 98765432 }, 'invalid_input', /^b is not an input/],
         [{ a: 98765432 }, 'invalid_input', /missing/],
+        [{ a: [98765432, 0, 7, 0, 0] }, 'invalid_input', /^a has 5 values; the circuit expects 1/],
       ] as const) {
         assert.throws(
           () => calculator.run(input),
