@@ -121,9 +121,7 @@ def webhook(host):
     """Yields a server that receives the events of batches, or None if the gateway would not deliver them."""
     with http.server.HTTPServer((host, 0), EventHandler) as server:
         types = ["batch.completed", "batch.failed", "batch.cancelled"]
-        # This receiver has no TLS, so use it only on a private network.
-        settings = {"url": f"http://{host}:{server.server_port}/", "event_types": types, "allow_plaintext": True}
-        created = call("POST", "/api/v1/webhooks", settings)
+        created = call("POST", "/api/v1/webhooks", {"url": f"http://{host}:{server.server_port}/", "event_types": types})
         server.secret = created["secret"]
         server.events = {}
         server.timeout = 30
@@ -231,7 +229,7 @@ def main():
     parser.add_argument("list", help="CSV file with the columns address and amount")
     parser.add_argument("members", nargs="+", type=str.lower, help="addresses to prove")
     parser.add_argument("--later", help="CSV file to append before proving; the proofs are for the root without it")
-    parser.add_argument("--webhook", metavar="HOST", help="receive events at this address of this machine, without TLS")
+    parser.add_argument("--webhook", metavar="HOST", help="receive events at this address of this machine")
     parser.add_argument("--out", type=Path, default="python-proofs", help="output directory (default: %(default)s)")
     args = parser.parse_args()
     results_path = args.out / "results.jsonl"

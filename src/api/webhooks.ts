@@ -40,7 +40,9 @@ export const createBody = Type.Object(
           'total; the values are stored encrypted and never returned, and a change replaces all headers',
       }),
     ),
-    allow_plaintext: Type.Optional(Type.Boolean({ description: 'allows an http:// URL beyond loopback' })),
+    allow_plaintext: Type.Optional(
+      Type.Boolean({ description: 'allows headers or a query with an http:// URL beyond loopback' }),
+    ),
     event_types: Type.Optional(
       Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType', description: `one of ${EVENT_TYPES.join(', ')}` }), {
         minItems: 1,

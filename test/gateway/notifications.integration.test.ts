@@ -470,15 +470,15 @@ describe('webhooks', () => {
     );
   });
 
-  test('a webhook needs allow_plaintext for each http:// origin beyond loopback', async (t) => {
+  test('headers or a query need allow_plaintext for each http:// origin beyond loopback', async (t) => {
     const { alice } = await (await setUp(t)).gateway();
     const [url, headers] = ['http://hooks.invalid/', { authorization: 'hidden' }];
     const refused = { code: 'plaintext_refused', field: 'url', message: /^(?!.*hidden).*allow_plaintext/ };
     await assert.rejects(alice.createWebhook({ url, headers }), refused);
-    await assert.rejects(alice.createWebhook({ url: `${url}hidden` }), refused);
-    const { webhook_id: id } = await alice.createWebhook({ url: 'https://hooks.invalid/', enabled: false });
-    await assert.rejects(alice.updateWebhook(id, { url }), refused);
-    assert.equal((await alice.updateWebhook(id, { url, allow_plaintext: true })).warning, undefined);
+    await assert.rejects(alice.createWebhook({ url: `${url}?token=hidden` }), refused);
+    const { webhook_id: id } = await alice.createWebhook({ url, enabled: false });
+    await assert.rejects(alice.updateWebhook(id, { headers }), refused);
+    assert.equal((await alice.updateWebhook(id, { headers, allow_plaintext: true })).warning, undefined);
     assert.equal((await alice.updateWebhook(id, { url: `${url}2`, headers })).warning, undefined);
     await assert.rejects(alice.updateWebhook(id, { allow_plaintext: false }), refused);
     await assert.rejects(alice.updateWebhook(id, { url: 'http://other.invalid/', headers }), refused);
@@ -542,7 +542,7 @@ describe('webhooks', () => {
     const hosts = ['127.0.0.1:25020', 'localhost', '[::1]', '10.0.1.1', '10.0.0.1', 'hooks.invalid'];
     const warned: string[] = [];
     for (const host of hosts) {
-      if ((await alice.createWebhook({ url: `https://${host}/hook`, enabled: false })).warning) warned.push(host);
+      if ((await alice.createWebhook({ url: `http://${host}/hook`, enabled: false })).warning) warned.push(host);
     }
     assert.deepEqual(warned, hosts.slice(0, 4));
   });
@@ -559,7 +559,7 @@ describe('webhooks', () => {
       }
       const urls = hosts.map((host) => receiver.url.replace('127.0.0.1', host));
       for (const url of [...urls, receiver.url.replace('http://127.0.0.1', 'HTTPS://localhost')]) {
-        await alice.createWebhook({ url, allow_plaintext: true });
+        await alice.createWebhook({ url });
       }
       await db.finish();
       for (const { webhook_id: webhookId, url } of await alice.webhooks()) {

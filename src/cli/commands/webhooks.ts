@@ -19,7 +19,7 @@ const SETTINGS_OPTIONS = {
   description: stringOption('A note about the webhook'),
   header: {
     ...stringOption(
-      "'NAME: VALUE' for every request; may be repeated. To keep a value out of the process list, use @FILE or @- (standard input), with one header per line",
+      "'NAME: VALUE' for every request; may be repeated. To keep a value out of the process list, use @FILE or @- (standard input), with one header per line. An http:// endpoint beyond loopback needs --allow-plaintext",
     ),
     array: true,
   },
@@ -54,10 +54,7 @@ const add = gatewayCommand(
   'Create a webhook and print its signing secret',
   (yargs) =>
     gatewayFlags(yargs)
-      .positional(
-        'endpoint',
-        argument('URL that receives the events. Beyond loopback, http:// needs --allow-plaintext'),
-      )
+      .positional('endpoint', argument('URL that receives the events'))
       .options(SETTINGS_OPTIONS)
       .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches')
       .example('$0 webhooks add https://example.com/hooks/zkraft --header @headers.txt', 'Also send credentials'),

@@ -25,7 +25,7 @@ export interface WebhookSettings {
   readonly url: string;
   /** Headers for every request, by their names in lower case. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Whether the owner has allowed requests without TLS for the origin of `url`; see `plaintextRefusalOf`. */
+  /** Whether the owner has allowed secrets without TLS for the origin of `url`; see `plaintextRefusalOf`. */
   readonly allowPlaintext?: boolean | undefined;
   /** Signing secret: `whsec_` followed by base64. */
   readonly secret: string;
@@ -133,15 +133,20 @@ WITH RECURSIVE known (id, number) AS (
 )
 SELECT (SELECT id FROM known WHERE number = ${raw(PURGE_WEBHOOKS_MAX)}) AS last, EXISTS (TABLE purged) AS "hasMore"`;
 
-/** Returns the error of a webhook whose requests would be exposed. Events carry metadata, and a URL can hold a token. */
+/**
+ * Returns the error of a webhook whose requests would expose its headers, or a query, which can hold a token too.
+ */
 function plaintextRefusalOf({
   url,
+  headers,
   allowPlaintext,
-}: Pick<WebhookSettings, 'url' | 'allowPlaintext'>): ZkraftError | undefined {
-  if (allowPlaintext || !isPlaintextUrl(new URL(url))) return undefined;
+}: Pick<WebhookSettings, 'url' | 'headers' | 'allowPlaintext'>): ZkraftError | undefined {
+  const endpoint = new URL(url);
+  const hasSecrets = Object.keys(headers).length > 0 || endpoint.search !== '';
+  if (allowPlaintext || !hasSecrets || !isPlaintextUrl(endpoint)) return undefined;
   return plaintextRefused({
     field: 'url',
-    exposure: "the webhook's events and headers would reach its endpoint",
+    exposure: "the webhook's headers or query would reach its endpoint",
     secure: 'use https://',
     allow: 'set allow_plaintext (--allow-plaintext of zkraft webhooks add or update)',
   });
@@ -414,7 +419,7 @@ function webhookOf(key: DataKey, row: WebhookColumns): WebhookRow {
     allowPlaintext,
     secret,
     previousSecret: previousSecret && previousSecret.expiresAtMs > Date.now() ? previousSecret : undefined,
-    refusal: plaintextRefusalOf({ url, allowPlaintext }),
+    refusal: plaintextRefusalOf({ url, headers, allowPlaintext }),
     eventTypes: row.event_types,
     description: row.description,
     enabled: row.enabled,
