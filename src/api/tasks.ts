@@ -100,7 +100,7 @@ export const listFilters = {
   tree_id: Type.Optional(
     Type.String({
       pattern: NAME,
-      description: 'filter by the ID or name of a stored tree; a deleted tree needs its ID and a time range',
+      description: 'filter by the ID or name of a stored tree; a deleted tree needs its ID',
     }),
   ),
   metadata: metadata(
@@ -512,6 +512,12 @@ export const tasksResponse = successResponse(
         description:
           'cursor for the next page; with filters or results, this page may not be full, and the next may be empty',
       }),
+    ),
+    complete_from: Type.Optional(
+      time(
+        'present if your tasks of the time range include deleted ones, whatever the other filters: the submission time ' +
+          'from which none is missing; with order=oldest, it ignores the time before the cursor, so check every page',
+      ),
     ),
   },
   { title: 'TaskPage' },

@@ -933,6 +933,7 @@ export interface TaskClient {
   tasks(options?: TasksQuery & CallOptions): Promise<TaskPage>;
   /**
    * Yields all the caller's tasks that match the filters. It reads one page at a time, of `limit` tasks (default 1,000).
+   * To learn whether tasks of the time range have been deleted, read `complete_from` in the pages of `tasks` instead.
    *
    * ```ts
    * for await (const task of client.allTasks({ created_after: '2026-03-01', order: 'oldest', include: 'result' }))

@@ -1,8 +1,9 @@
 /** Tests `zkraft tasks export` and the filters of `tasks ls`, and that `verify` and `calldata` read an export. */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, beforeEach, test } from 'node:test';
+import { after, beforeEach, type TestContext, test } from 'node:test';
 import { parse } from 'csv-parse/sync';
 import { csvOf } from '../../src/cli/commands/tasks/csv.ts';
 import { createClient, type ListedTask } from '../../src/client/index.ts';
@@ -10,7 +11,8 @@ import { ZkraftError } from '../../src/common/index.ts';
 import type { TaskProjection } from '../../src/store/index.ts';
 import { DEPTH, LEAVES } from '../coordinator/fixture.ts';
 import { gatewayOn } from '../gateway/support.ts';
-import { addFinishedTasks } from '../store/finished-tasks.ts';
+import { addFinishedTasks, FIRST_TIME_MS } from '../store/finished-tasks.ts';
+import { createApiKey } from '../store/support.ts';
 import { callCli, succeeded } from '../support/cli.ts';
 import { completed, failed, pending } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -20,12 +22,19 @@ const dir = temporaryDirectory('export');
 const { store, pg, proofs, proved } = await exportFixture();
 const gateway = await gatewayOn(store, { artifacts: store.artifacts });
 after(() => gateway.close());
-beforeEach(() => pg.query('DELETE FROM batches; DELETE FROM tasks'));
+beforeEach(() => pg.query('DELETE FROM batches; DELETE FROM tasks; DELETE FROM deleted_tasks'));
 
 const client = createClient({ url: gateway.url });
-const cli = (line: string) => callCli(line.split(' '), { ZKRAFT_URL: gateway.url }, dir);
+const cli = (line: string, env = {}) => callCli(line.split(' '), { ZKRAFT_URL: gateway.url, ...env }, dir);
+const at = (ms: number): string => new Date(FIRST_TIME_MS + ms).toISOString();
 const linesOf = (text: string): ListedTask[] => text.match(/.+/g)?.map((line) => JSON.parse(line)) ?? [];
 const rowsOf = (text: string): Record<string, string>[] => parse(text, { columns: true });
+
+async function project(rowOf: typeof pending, id: string | undefined, fields: Partial<TaskProjection>) {
+  const cluster = await store.scheduling.claimCluster('cluster');
+  const index = cluster.cursor + 1;
+  await store.scheduling.project(cluster, cluster.cursor, index, [rowOf(id as string, index, fields)]);
+}
 
 test('JSON Lines has the proofs of all pages, oldest first, and verify and calldata read it under any name', async () => {
   await addFinishedTasks(
@@ -70,11 +79,6 @@ test('verify refuses an export with the proofs of another circuit, and says how 
 });
 
 test('the costs in the CSV add up to the usage, with failed, cancelled and replaced items', async () => {
-  async function project(rowOf: typeof pending, id: string | undefined, fields: Partial<TaskProjection>) {
-    const cluster = await store.scheduling.claimCluster('cluster');
-    const index = cluster.cursor + 1;
-    await store.scheduling.project(cluster, cluster.cursor, index, [rowOf(id as string, index, fields)]);
-  }
   const batch = await client.submitMerkleBatch({ leaves: LEAVES, depth: DEPTH, leaf_indices: [2, 1, 0] });
   const [first, second, third] = (await client.tasks({ batch_id: batch.task_id })).tasks.map(({ task_id }) => task_id);
   await project(failed, first, { provingMs: 1_001 });
@@ -117,12 +121,98 @@ test('an export that fails after its first page leaves no file', async (t) => {
   assert.deepEqual(readdirSync(dir), before);
 });
 
+test('an export names members only if it is asked to, and then needs the scope for it', async (t) => {
+  const { task_id: taskId } = await client.submitMerkleTask({ leaves: LEAVES, depth: DEPTH, leaf_index: 2 });
+  await project(completed, taskId, {});
+  const exported = async (flags: string) => succeeded(await cli(`tasks export --format ${flags}`)).stdout;
+  for (const format of ['jsonl', 'csv']) assert.doesNotMatch(await exported(format), /leaf_index/);
+  assert.equal(linesOf(await exported('jsonl --with-members'))[0]?.leaf_index, 2);
+  assert.equal(rowsOf(await exported('csv --with-members'))[0]?.leaf_index, '2');
+
+  await pg.query('DELETE FROM task_inputs');
+  assert.equal(succeeded(await cli('tasks export --with-members --out erased --json')).json().without_member, 1);
+  const guarded = await gatewayOn(store, { authentication: { mode: 'keys', keys: [], lookup: store.keys } });
+  t.after(() => guarded.close());
+  const env = { ZKRAFT_URL: guarded.url, ZKRAFT_API_KEY: await createApiKey(store, 'ann', ['read']) };
+  assert.match((await cli('tasks export --with-members', env)).stderr, /\[forbidden\]/);
+  succeeded(await cli('tasks export', env));
+});
+
+test('a start that reaches back to expired tasks fails, and the start that the error names works', async () => {
+  await addFinishedTasks(pg, { to: 5 }, proved);
+  assert.ok(succeeded(await cli('tasks export')).stderr.includes(`complete from its first task, at ${at(0)}`));
+  await pg.query(`BEGIN; SET LOCAL session_replication_role = replica;
+    UPDATE tasks SET completed_at = created_at WHERE created_at < '${at(2)}'; COMMIT`);
+  await store.tasks.pruneFinished(3_600_000);
+
+  for (const output of ['--out month.csv', '--format jsonl']) {
+    const { code, stdout, stderr } = await cli(`tasks export --since ${at(1)} ${output}`);
+    assert.deepEqual([code, stdout, /--since (\S+Z)/.exec(stderr)?.[1]], [2, '', at(2)]);
+  }
+  assert.ok(!readdirSync(dir).includes('month.csv'));
+  assert.equal(linesOf(succeeded(await cli(`tasks export --since ${at(2)}`)).stdout).length, 3);
+  const allowed = succeeded(await cli(`tasks export --since ${at(0)} --allow-incomplete --out rest --json`)).json();
+  assert.deepEqual([allowed.exported, allowed.complete_from], [3, at(2)]);
+  assert.ok(succeeded(await cli('tasks export')).stderr.includes(`complete from ${at(2)}`));
+});
+
+/** Runs a statement before the second page of each export is read. */
+function betweenPages(t: TestContext, statement: () => string): void {
+  const list = store.tasks.list.bind(store.tasks);
+  const interrupted: typeof list = async (owner, query) => {
+    if (query.after) await pg.query(statement());
+    return await list(owner, query);
+  };
+  t.mock.method(store.tasks, 'list', interrupted);
+}
+
+test('a deletion during an export fails it only if the task has not been read yet', async (t) => {
+  await addFinishedTasks(pg, { to: 1_200, run: 2_000 }, proved);
+  let deletedMs = 0;
+  betweenPages(t, () => `DELETE FROM tasks WHERE created_at = '${at(deletedMs)}'`);
+  assert.equal(succeeded(await cli(`tasks export --since ${at(0)} --out whole --json`)).json().exported, 1_200);
+  deletedMs = 1_100;
+  assert.match((await cli(`tasks export --since ${at(1)} --out holed`)).stderr, /\[tasks_deleted\]/);
+  assert.ok(!readdirSync(dir).includes('holed'));
+});
+
+test("a batch's export fails if a filter or a deletion leaves out items, but not for other deleted tasks", async (t) => {
+  await addFinishedTasks(pg, { from: 1_100, to: 2_400, run: 1_200 }, proved);
+  await pg.query('DELETE FROM tasks WHERE batch_id IS NULL');
+  const command = `tasks export ${(await pg.query('SELECT id FROM batches')).rows[0].id} --json`;
+  const outcomeOf = async (flags: string) => {
+    const { code, json } = await cli(`${command} ${flags}`);
+    return [code, json().missing_items];
+  };
+  assert.deepEqual(await outcomeOf(`--since ${at(0)} --out all-items`), [0, 0]);
+  assert.deepEqual(await outcomeOf('--metadata order=17 --out filtered.csv'), [1, 1_200]);
+  betweenPages(t, () => 'DELETE FROM batches');
+  assert.deepEqual(await outcomeOf('--out vanished'), [1, 200]);
+});
+
+test('a circuit, a version or a tree that never existed fails, but retired and deleted ones and any metadata are valid', async (t) => {
+  const { tree_id: treeId } = await client.createTree({ depth: DEPTH });
+  await client.deleteTree(treeId);
+  await pg.query('UPDATE circuit_versions SET retired_at = now(), is_default = false');
+  t.after(() => pg.query('UPDATE circuit_versions SET retired_at = NULL, is_default = true'));
+  const version = proofs.circuitDigest.slice(0, 8);
+  for (const filter of [`circuit ${CIRCUIT}`, `circuit-version ${version}`, `tree ${treeId}`, 'metadata no=match'])
+    assert.equal(succeeded(await cli(`tasks export --${filter}`)).stdout, '');
+  for (const [filter, error] of [
+    ['circuit merkel-4', /\[circuit_not_found\]/],
+    [`circuit-version ${'0'.repeat(64)}`, /\[circuit_not_found\]/],
+    [`tree ${randomUUID()} --since 1d`, /\[tree_not_found\]/],
+  ] as const)
+    assert.match((await cli(`tasks export --${filter} --out never`)).stderr, error);
+  assert.ok(!readdirSync(dir).includes('never'));
+});
+
 async function csvRows(tasks: readonly Partial<ListedTask>[]): Promise<Record<string, string>[]> {
   async function* groups() {
     for (const task of tasks) yield [task as ListedTask];
   }
   let text = '';
-  for await (const part of csvOf(groups(), () => {})) text += part;
+  for await (const part of csvOf(groups(), [], () => {})) text += part;
   return rowsOf(text);
 }
 

@@ -1,5 +1,7 @@
 /** Drives the console through the life of a list that changes: tags, unfinished imports, removed members and downloads. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import { skipWithoutBrowser } from '../support/chromium.ts';
 import { succeeded, zkraft } from '../support/cli.ts';
@@ -196,7 +198,8 @@ const verifyDownloads: Step = async (tab) => {
     return succeeded(await zkraft(args, {}, directory)).stdout;
   }
   const ofBatch = temporaryDirectory('console');
-  await tab.save('All results', ofBatch);
+  const results = await tab.save('All results', ofBatch);
+  assert.doesNotMatch(readFileSync(join(ofBatch, results), 'utf8'), /leaf_index/);
   const key = await tab.save('verification_key.json', ofBatch);
   assert.match(await runShownCommand(ofBatch), /Verified 2 proofs/);
   await tab.inspect('batch-downloads');
@@ -204,7 +207,7 @@ const verifyDownloads: Step = async (tab) => {
   await tab.follow('Item 1');
   await tab.see('Item 1 (leaf 5)');
   const ofItem = temporaryDirectory('console');
-  assert.match(await tab.save('proof.json', ofItem), /-leaf-5-proof\.json$/);
+  assert.match(await tab.save('proof.json', ofItem), /^[0-9a-f]{8}-item-1-proof\.json$/);
   await tab.save('public.json', ofItem);
   await tab.save('verification_key.json', ofItem);
   assert.match(await runShownCommand(ofItem), /The proof verifies/);

@@ -221,9 +221,6 @@ const findDeletedTree: Step = async (tab, client) => {
   await client.waitForTask(taskId);
   await client.deleteTree(tree.tree_id);
   await tab.visit(`/tasks?tree=${tree.tree_id}`);
-  await tab.see('Tree not found');
-  await tab.see('also enter one of the times');
-  await tab.page.getByLabel('Submitted since').fill('2020-01-15T16:30');
   await seeTasks(tab, [taskId]);
 };
 
@@ -258,7 +255,7 @@ const STEPS: Record<string, Step> = {
   'long names and dates leave room for the details': readLongRows,
   'a search ignores spaces around a key and a value, and a link finds exactly its value': findMetadata,
   'a list keeps its page and ends with its last row, and the buttons of a selection stay in view': keepPage,
-  "a deleted tree's tasks are found with a time": findDeletedTree,
+  "a deleted tree's tasks are found by its ID": findDeletedTree,
   "a proxy's 404 is an outage, whose marks end with it": recoverFromProxy,
   "the banner gives times in the reader's zone": showLocalTimes,
 };

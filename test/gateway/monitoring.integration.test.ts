@@ -412,7 +412,7 @@ const BATCH_SIZE = 50;
 
 test(`with ${HISTORY} finished tasks, no query of the console or the leader's status scans the task table [mutant:submission-counts-unbounded]`, async (t) => {
   // One owner has nearly all tasks. The older half are single tasks, which a scan by time would have to search for.
-  const common = `'big', sha256(n::text::bytea), true, 'merkle-4', sha256(''), 0, 'r', now() - ($1 - n) * interval '10 ms'`;
+  const common = `'big', sha256(n::text::bytea), true, 'merkle-8', sha256(''), 0, 'r', now() - ($1 - n) * interval '10 ms'`;
   const columns = 'owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, created_at';
   await pg.query(
     `INSERT INTO batches (id, ${columns}, size, completed, ended_at)
@@ -435,7 +435,8 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   const batchId = submissions[0]?.task_id ?? '';
   await big.submissions({ cursor: nextCursor });
   for (const status of [undefined, 'unfinished', 'completed', 'failed', 'cancelled'] as const) {
-    for (const circuitId of [undefined, 'merkle-4', 'unused']) await big.submissions({ status, circuit_id: circuitId });
+    for (const circuitId of [undefined, 'merkle-8', 'merkle-10'])
+      await big.submissions({ status, circuit_id: circuitId });
   }
   for (const status of [undefined, 'pending', 'completed', 'failed'] as const) {
     await big.tasks({ status });

@@ -71,6 +71,8 @@ export function memoryArtifacts(depths: readonly number[] = [8, 10]): NetworkArt
         pinned.find((version) => version.circuitId === id && version.digest === (digest ?? version.digest)),
       listDefaults: async () => pinned,
       listVersions: async () => [],
+      hasExisted: async (_owner, id, prefix = '') =>
+        pinned.some(({ circuitId, digest }) => circuitId === (id ?? circuitId) && digest.startsWith(prefix)),
       hasAny: async () => pinned.length > 0,
       releaseFiles: async () => false,
     }),

@@ -1,5 +1,6 @@
 /** Tests the filters, the orders and the results of the lists of tasks and submissions, with PostgreSQL. */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import { Client as Pg } from 'pg';
 import { createClient, type ListedTask, type SubmissionsQuery, type TasksQuery } from '../../src/client/index.ts';
@@ -90,7 +91,8 @@ test('a filter that matches 10 tasks does not read the others', (t) => checkSele
 
 test('a search that reaches its limit ends the page with a cursor [mutant:metadata-search-unbounded]', async (t) => {
   const { client, pg } = await setUp(t);
-  const deletedTree = '11111111-1111-4111-8111-111111111111';
+  const { tree_id: deletedTree } = await client.createTree({ depth: 8 });
+  await client.deleteTree(deletedTree);
   await addFinishedTasks(pg, { to: 20_200 }, { tree_id: `CASE WHEN first = 0 THEN '${deletedTree}' END` });
   const query = { tree_id: deletedTree, created_after: at(0) };
   const { tasks, next_cursor: cursor } = await client.tasks(query);
@@ -115,7 +117,7 @@ test('the filter by circuit finds a successor of an item, and a link whose circu
   assert.deepEqual(idsOf((await client.submissions({ circuit_version: version })).submissions), [batch.task_id]);
 });
 
-test('a tree is selected by its name or ID, and once deleted by its ID and a time range', async (t) => {
+test('a tree is selected by its name or ID, and once deleted by its ID', async (t) => {
   const { client, finish } = await setUp(t);
   const { tree_id } = await client.createTree({ name: 'members', depth: 8 });
   await client.appendLeaves('members', [5n]);
@@ -125,11 +127,18 @@ test('a tree is selected by its name or ID, and once deleted by its ID and a tim
   for (const tree of ['members', tree_id])
     assert.deepEqual(idsOf((await client.tasks({ tree_id: tree })).tasks), [task_id]);
   await client.deleteTree('members');
-  const range = { created_after: '2020-01-01' };
-  for (const query of [{ tree_id }, { tree_id: 'members', ...range }])
-    await assert.rejects(client.tasks(query), { code: 'tree_not_found', message: /time range/ });
-  assert.deepEqual(idsOf((await client.tasks({ tree_id, ...range })).tasks), [task_id]);
-  assert.deepEqual(idsOf((await client.submissions({ tree_id, ...range })).submissions), [task_id]);
+  for (const tree of ['members', randomUUID()])
+    await assert.rejects(client.tasks({ tree_id: tree, created_after: at(0) }), { code: 'tree_not_found' });
+  assert.deepEqual(idsOf((await client.tasks({ tree_id })).tasks), [task_id]);
+  assert.deepEqual(idsOf((await client.submissions({ tree_id: tree_id.toUpperCase() })).submissions), [task_id]);
+});
+
+test('the lists and the counts refuse a circuit that has never existed', async (t) => {
+  const { client } = await setUp(t);
+  for (const list of [client.tasks, client.submissions, client.submissionCounts]) {
+    await assert.rejects(list({ circuit_id: 'merkel-8' }), { code: 'circuit_not_found', field: 'circuit_id' });
+    await list({ circuit_id: 'merkle-8' });
+  }
 });
 
 test('a time that is invalid or has no zone, and a range that ends before it starts, are refused', async (t) => {
@@ -164,7 +173,8 @@ test('include=result adds the proof and the cost, and shows no more than the tas
   assert.equal((await owner.tasks()).tasks[0]?.proof, undefined);
   const stranger = await clientOf('bob', ['admin']);
   await assert.rejects(stranger.tasks({ tree_id }), { code: 'tree_not_found' });
-  assert.deepEqual((await stranger.tasks({ tree_id, created_after: at(0) })).tasks, []);
+  await owner.deleteTree(tree_id);
+  await assert.rejects(stranger.tasks({ tree_id }), { code: 'tree_not_found' });
 });
 
 test('a page with large results ends early, and loses no task', async (t) => {

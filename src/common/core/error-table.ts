@@ -203,6 +203,14 @@ export const ERROR_TABLE = {
     'The event stream cannot resume at this ID, because the event is older than 24 hours or the database was restored.',
     'open a new stream, then read the status of your unfinished tasks',
   ),
+  tasks_deleted: row(
+    410,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'An export would be incomplete, because tasks that were submitted since its start have expired or were deleted.',
+    'start at the time that the error names, or add --allow-incomplete',
+  ),
   webhook_not_found: notFound(
     'The webhook does not exist or belongs to another owner.',
     'run zkraft webhooks ls to list the webhooks',

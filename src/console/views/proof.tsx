@@ -135,11 +135,9 @@ const VerifyCommand = ({ circuit, target }: { circuit: CircuitVersion; target: s
   </div>
 );
 
-/** Returns the start of the names of a task's files, which says which leaf or item they prove. */
-function filePrefixOf({ task_id: taskId, leaf_index: leafIndex, position }: CompletedTask): string {
-  const item = position === undefined ? '' : `-item-${position}`;
-  return `${shortId(taskId)}${item}${leafIndex === undefined ? '' : `-leaf-${leafIndex}`}`;
-}
+/** Returns the start of the names of a task's files. It omits the leaf, which the proof hides. */
+const filePrefixOf = ({ task_id: taskId, position }: CompletedTask): string =>
+  shortId(taskId) + (position === undefined ? '' : `-item-${position}`);
 
 export function Proof(task: CompletedTask) {
   const { task_id: taskId, circuit_id: circuitId, circuit_version: circuitVersion, proof, link, calldata } = task;
@@ -211,11 +209,6 @@ export function Proof(task: CompletedTask) {
         )}
       </div>
       <VerifyCommand circuit={task} target={`--proof ${prefix}-proof.json --public ${prefix}-public.json`} />
-      {task.leaf_index !== undefined && (
-        <p className="muted">
-          The proof hides its leaf, but the file names do not. Rename the files before you share them.
-        </p>
-      )}
     </Card>
   );
 }
@@ -266,7 +259,8 @@ export function BatchProofs(batch: Batch) {
   };
   const save: Action = async (context) => {
     const lines: string[] = [];
-    for await (const result of results(context)) {
+    // The file is meant to be passed on, and a leaf index says which member made a proof.
+    for await (const { leaf_index: _member, ...result } of results(context)) {
       // `zkraft verify` requires a proof or an error on each line.
       const error = result.error ?? (result.proof ? undefined : result.status);
       lines.push(`${JSON.stringify({ ...result, error })}\n`);

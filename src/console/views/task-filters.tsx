@@ -66,9 +66,6 @@ export function TaskFilters() {
   const circuits = useCircuits().data ?? [];
   const treeNames = useTreeNames('all');
   const { versions = [] } = circuits.find(({ circuit_id: circuitId }) => circuitId === query.get('circuit')) ?? {};
-  const tree = query.get('tree');
-  const isDeleted = tree !== null && treeNames !== undefined && !Object.entries(treeNames.names).flat().includes(tree);
-  const needsPeriod = isDeleted && !query.has('since') && !query.has('until');
 
   /** Returns a list that also offers the URL's value, which may be that of a deleted circuit or tree. */
   function select(label: string, name: string, known: (readonly [string, string])[], cleared = {}) {
@@ -109,7 +106,6 @@ export function TaskFilters() {
       <TimeField label="Submitted since" name="since" />
       <TimeField label="Submitted before" name="until" />
       {isFiltered(filterOf(query)) && <Button onClick={() => navigate('/tasks')}>Clear filters</Button>}
-      {needsPeriod && <p className="muted">To find the tasks of a deleted tree, also enter one of the times.</p>}
     </search>
   );
 }

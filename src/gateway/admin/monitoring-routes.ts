@@ -5,13 +5,15 @@ import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { VERSION, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import type { MonitoringStore, TaskStore } from '../../store/index.ts';
+import type { MonitoringStore, NetworkArtifacts, TaskStore } from '../../store/index.ts';
 import { describeMembers } from '../diagnosis.ts';
+import { checkCircuitFilter } from '../tasks/list-routes.ts';
 import { taskNotFound } from '../tasks/response.ts';
 
 export interface MonitoringDependencies extends Pick<Settings, 'circuits.allow_single_party_keys'> {
   readonly monitoring: MonitoringStore;
   readonly tasks: TaskStore;
+  readonly artifacts: NetworkArtifacts;
 }
 
 /** The step in seconds and the number of steps of each window. */
@@ -79,16 +81,17 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
   });
 }
 
-function addCountsRoute(api: HttpServer, { monitoring }: MonitoringDependencies): void {
+function addCountsRoute(api: HttpServer, { monitoring, artifacts }: MonitoringDependencies): void {
   const schema = {
     operationId: 'countSubmissions',
     summary: 'Count your single tasks and batches by status',
     description: `A batch counts once, as in the list of submissions. Each count stops at ${COUNT_MAX}.`,
     tags: ['tasks'],
     querystring: schemas.countsQuery,
-    response: { 200: schemas.countsResponse, ...apiErrorResponses() },
+    response: { 200: schemas.countsResponse, ...apiErrorResponses('circuit_not_found') },
   };
   api.get('/submissions/counts', { config: { scope: 'read' }, schema }, async (request) => {
+    await checkCircuitFilter(request, artifacts);
     const counts = await monitoring.submissionCounts(request.owner, request.query.circuit_id, COUNT_MAX);
     return successBody(request, { counts, count_max: COUNT_MAX });
   });

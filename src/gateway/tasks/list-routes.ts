@@ -5,10 +5,11 @@ import { submissionsQuery, submissionsResponse } from '../../api/monitoring.ts';
 import * as schemas from '../../api/tasks.ts';
 import type { Static } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { isUuid, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import type {
   ListQuery,
   MonitoringStore,
+  NetworkArtifacts,
   SubmissionRow,
   TaskRow,
   TaskStore,
@@ -25,6 +26,7 @@ interface ListDependencies {
   readonly tasks: TaskStore;
   readonly monitoring: MonitoringStore;
   readonly trees: Pick<TreeStore, 'idOf'>;
+  readonly artifacts: NetworkArtifacts;
   readonly circuits: Circuits;
 }
 
@@ -42,25 +44,32 @@ export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
     description: `Batch items are listed individually. ${NEXT_PAGE}`,
     tags: ['tasks'],
     querystring: schemas.listQuery,
-    response: { 200: schemas.tasksResponse, ...apiErrorResponses('tree_not_found') },
+    response: { 200: schemas.tasksResponse, ...apiErrorResponses('circuit_not_found', 'tree_not_found') },
   };
   api.get('/tasks', { ...options, schema: tasksSchema }, async (request) => {
     const { status, batch_id: batchId, include_replaced: replaced, order, include } = request.query;
     const withResults = include === 'result';
-    const { rows, next } = await deps.tasks.list(request.owner, {
+    const query = {
       status,
       batchId,
       withReplaced: replaced === 'true',
       withResults,
       isOldestFirst: order === 'oldest',
       ...(await readFilters(request.query, request.owner, deps)),
-    });
+    };
+    const { rows, next } = await deps.tasks.list(request.owner, query);
+    if (rows.length === 0) await checkCircuitFilter(request, deps.artifacts);
+    const completeFrom = await deps.tasks.completeFrom(request.owner, query);
     const tasks = [];
     for (const row of rows) {
       const summary = summarize(row, request);
       tasks.push(withResults ? Object.assign(summary, await describeResult(row, deps)) : summary);
     }
-    return successBody(request, { tasks, next_cursor: next && writeCursor(next) });
+    return successBody(request, {
+      tasks,
+      next_cursor: next && writeCursor(next),
+      complete_from: completeFrom?.toISOString(),
+    });
   });
 
   const submissionsSchema = {
@@ -69,13 +78,14 @@ export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
     description: `A batch is one entry with its progress; GET /api/v1/tasks?batch_id=ID lists its items. ${NEXT_PAGE}`,
     tags: ['tasks'],
     querystring: submissionsQuery,
-    response: { 200: submissionsResponse, ...apiErrorResponses('tree_not_found') },
+    response: { 200: submissionsResponse, ...apiErrorResponses('circuit_not_found', 'tree_not_found') },
   };
   api.get('/submissions', { ...options, schema: submissionsSchema }, async (request) => {
     const { rows, next } = await deps.monitoring.submissions(request.owner, {
       status: request.query.status,
       ...(await readFilters(request.query, request.owner, deps)),
     });
+    if (rows.length === 0) await checkCircuitFilter(request, deps.artifacts);
     return successBody(request, {
       submissions: rows.map((row) => describeSubmission(row, request)),
       next_cursor: next && writeCursor(next),
@@ -86,9 +96,8 @@ export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
 type Filters = Omit<Static<typeof submissionsQuery>, 'status'>;
 
 /** Reads the parameters that both lists have. */
-async function readFilters(query: Filters, owner: string, { trees }: ListDependencies): Promise<ListQuery> {
+async function readFilters(query: Filters, owner: string, deps: ListDependencies): Promise<ListQuery> {
   const { createdAfter, createdBefore } = readTimeRange(query);
-  const hasRange = (createdAfter ?? createdBefore) !== undefined;
   return {
     limit: Number(query.limit),
     after: query.cursor === undefined ? undefined : readCursor(query.cursor),
@@ -96,23 +105,46 @@ async function readFilters(query: Filters, owner: string, { trees }: ListDepende
     createdBefore,
     circuitId: query.circuit_id,
     versionPrefix: query.circuit_version,
-    treeId: query.tree_id && (await readTree(query.tree_id, hasRange, owner, trees)),
+    treeId: query.tree_id && (await readTree(query.tree_id, owner, deps)),
     metadata: query.metadata,
   };
 }
 
-/** Returns the ID of a tree. No index has the tasks of a deleted tree, so the search for them needs a time range. */
-async function readTree(tree: string, hasRange: boolean, owner: string, trees: ListDependencies['trees']) {
-  if (hasRange && isUuid(tree)) return tree.toLowerCase();
-  return await trees.idOf(owner, tree).catch((cause: unknown) => {
-    if (ZkraftError.from(cause).code !== 'tree_not_found') throw cause;
-    throw new ZkraftError('tree_not_found', 'tree not found', {
-      field: 'tree_id',
-      remedy:
-        'zkraft trees ls lists your trees; to find the tasks of a deleted tree, give its ID and a time range ' +
-        '(created_after or created_before; --since or --until on the command line)',
-    });
+/** Returns the ID of a tree that exists or has been deleted. */
+async function readTree(tree: string, owner: string, { trees, tasks }: ListDependencies): Promise<string> {
+  try {
+    return await trees.idOf(owner, tree);
+  } catch (thrown) {
+    if (ZkraftError.from(thrown).code !== 'tree_not_found') throw thrown;
+  }
+  if (await tasks.isDeletedTree(owner, tree)) return tree.toLowerCase();
+  throw new ZkraftError('tree_not_found', 'tree not found', {
+    field: 'tree_id',
+    remedy: 'zkraft trees ls lists your trees; to find the tasks of a deleted tree, give its ID',
   });
+}
+
+/** Rejects a filter by a circuit or a version that has never existed for the owner. A filter that matches a task needs no check. */
+export async function checkCircuitFilter(
+  { owner, query }: { owner: string; query: Pick<Filters, 'circuit_id' | 'circuit_version' | 'cursor'> },
+  { circuits }: NetworkArtifacts,
+): Promise<void> {
+  const { circuit_id: circuitId, circuit_version: version, cursor } = query;
+  // The first page has had the same filter.
+  if (cursor !== undefined) return;
+  if (circuitId !== undefined && !(await circuits.hasExisted(owner, circuitId))) {
+    throw new ZkraftError('circuit_not_found', `this API key's owner has never had the circuit ${circuitId}`, {
+      field: 'circuit_id',
+      remedy: 'zkraft circuits ls lists your circuits',
+    });
+  }
+  if (version !== undefined && !(await circuits.hasExisted(owner, circuitId, version))) {
+    const subject = circuitId ?? "a circuit of this API key's owner";
+    throw new ZkraftError('circuit_not_found', `${version} has never been a version of ${subject}`, {
+      field: 'circuit_version',
+      remedy: `zkraft circuits show ${circuitId ?? 'CIRCUIT'} lists the versions`,
+    });
+  }
 }
 
 const summarize = (row: TaskSummary, reader: Reader): schemas.TaskSummaryJson => ({

@@ -14,6 +14,7 @@ import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { assertSchemaCompatible } from '../migrations/index.ts';
 import { param, type Run, type Sql, sql } from '../sql.ts';
+import { mergeOldSpans } from '../tasks/deletions.ts';
 
 export interface PruneOptions {
   /** Tasks and batches that finished at least this long ago are deleted. */
@@ -85,8 +86,8 @@ export async function pruneStep(run: Run, cutoff: Date): Promise<Pruned | undefi
 }
 
 /**
- * Deletes some audit rows of any kind, revoked or expired API keys and daily totals that are older than `retentionMs`.
- * Returns whether more may remain.
+ * Deletes some audit rows of any kind, revoked or expired API keys and daily totals that are older than `retentionMs`,
+ * and merges the spans of deleted tasks that are as old. Returns whether more may remain.
  */
 export async function pruneHistory(run: Run, retentionMs: number): Promise<boolean> {
   const before = ago(param(retentionMs));
@@ -103,7 +104,8 @@ export async function pruneHistory(run: Run, retentionMs: number): Promise<boole
       RETURNING 1
     )
     SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`);
-  return deleted.length >= STEP_ROWS;
+  const merged = await run(mergeOldSpans(before, limit));
+  return deleted.length + merged.length >= STEP_ROWS;
 }
 
 /**

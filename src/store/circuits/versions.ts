@@ -235,6 +235,15 @@ export class CircuitStore implements CircuitRegistry {
     return (await this.#select(sql`is_default LIMIT 1`)).length > 0;
   }
 
+  /** Returns whether a built-in circuit or one of the owner's has ever had a version with this ID and digest prefix. */
+  async hasExisted(owner: string, circuitId: string | undefined, prefix = ''): Promise<boolean> {
+    const [lowest, highest] = ['0', 'f'].map((digit) => fromHex(prefix.padEnd(64, digit)));
+    const hasId = circuitId === undefined ? sql`true` : sql`circuit_id = ${circuitId}`;
+    const find = sql`
+      SELECT FROM circuit_versions WHERE owner IN (${owner}, '') AND ${hasId} AND digest BETWEEN ${lowest} AND ${highest} LIMIT 1`;
+    return (await this.#database.query('looking for a circuit', find)).length > 0;
+  }
+
   /** Returns versions of any owner and status by digest. Unknown digests are omitted. */
   async byDigests(digests: readonly string[]): Promise<ReadonlyMap<string, CircuitVersion>> {
     const versions = await this.#select(sql`digest = ANY(${digests.map((digest) => fromHex(digest))}::bytea[])`);

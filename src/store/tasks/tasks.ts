@@ -17,6 +17,7 @@ import type { Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
 import { joinSql, onlyRow, param, type Run, type Sql, sql } from '../sql.ts';
 import { type CancelOutcome, cancellationPending, type TaskControl, type TaskHistory } from './control.ts';
+import { completeFrom, isDeletedTree } from './deletions.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
@@ -195,6 +196,21 @@ export class TaskStore {
     const entries = (page: PageQuery) =>
       sql`SELECT id, created_at FROM ${tasksOfPage({ ...page, owner, status: query.status })}`;
     return readPage(run, { name: 'tasks', owner, entries, read }, query);
+  }
+
+  /**
+   * Returns the time from which a list is complete, if it lacks deleted tasks. Call it after reading the page, so that it
+   * sees every deletion that the page has seen.
+   */
+  async completeFrom(owner: string, query: TaskListQuery): Promise<Date | undefined> {
+    // A batch is deleted as a whole.
+    if (query.batchId !== undefined) return undefined;
+    return await completeFrom(this.#database.runner('looking for deleted tasks'), owner, query);
+  }
+
+  /** Returns whether the owner has deleted a tree with this ID. Its tasks can outlive it. */
+  async isDeletedTree(owner: string, id: string): Promise<boolean> {
+    return isUuid(id) && (await isDeletedTree(this.#database.runner('looking for a deleted tree'), owner, id));
   }
 
   /**

@@ -7,7 +7,8 @@ import type { ListedTask } from '../../../client/index.ts';
 import { diskFailure, splitLines, ZkraftError } from '../../../common/index.ts';
 
 type Cell = string | number | null | undefined;
-/** The cells of `FIELDS`, and the other cells by their columns. */
+type Field = readonly [column: string, read: (task: ListedTask) => Cell];
+/** The cells of the fields, and the other cells by their columns. */
 type Row = [fields: Cell[], named: Record<string, string>];
 
 /** A spreadsheet keeps this many digits of a number. */
@@ -18,7 +19,7 @@ const CSV_OPTIONS = { escape_formulas: true, record_delimiter: 'windows', quoted
 const STAGES = ['queue', 'download', 'load', 'witness', 'proof', 'verification', 'other', 'total'] as const;
 
 const field = (name: keyof ListedTask) => [name, (task: ListedTask) => task[name] as Cell] as const;
-const FIELDS: readonly (readonly [string, (task: ListedTask) => Cell])[] = [
+const FIELDS: readonly Field[] = [
   ...(['task_id', 'status', 'proving_seconds', 'created_at', 'completed_at'] as const).map(field),
   ...(['circuit_id', 'circuit_version', 'batch_id', 'position'] as const).map(field),
   ['tree_id', (task) => task.tree_id ?? task.trees?.map((tree) => tree.tree_id).join(' ')],
@@ -42,30 +43,33 @@ function textCell(text: string): string {
   return mark + text.replace(/;(?=[\s"]*[-=+@])/g, ";'");
 }
 
-function rowOf(task: ListedTask): Row {
+function rowOf(task: ListedTask, fields: readonly Field[]): Row {
   const named: Row[1] = {};
   for (const [name, value] of Object.entries(task.named_public_signals ?? {}))
     named[`signal.${name}`] = signalCell(value);
   for (const [key, value] of Object.entries(task.metadata ?? {})) named[`metadata.${key}`] = textCell(value);
-  const cells = FIELDS.map(([, read]) => read(task));
+  const cells = fields.map(([, read]) => read(task));
   return [cells.map((cell) => (typeof cell === 'string' ? textCell(cell) : cell)), named];
 }
 
 /**
  * Yields the text of a CSV file. The first pass collects the columns, and saves the rows in a temporary file. The second
- * reads that file and not the network, so that tasks which finish meanwhile cannot disagree with the header.
+ * reads that file and not the network, so that tasks which finish meanwhile cannot disagree with the header. It has no
+ * columns for the fields in `omitted`.
  */
 export async function* csvOf(
   groups: AsyncIterable<readonly ListedTask[]>,
+  omitted: readonly string[],
   onProgress: (rows: number) => void,
 ): AsyncGenerator<string> {
   const { stringify } = await import('csv-stringify/sync');
+  const fields = FIELDS.filter(([name]) => !omitted.includes(name));
   const found = new Set<string>();
   async function* savedRows(): AsyncGenerator<string> {
     for await (const tasks of groups) {
-      const rows = tasks.map(rowOf);
+      const rows = tasks.map((task) => rowOf(task, fields));
       for (const [, named] of rows) for (const name of Object.keys(named)) found.add(name);
-      if (FIELDS.length + found.size > COLUMNS_MAX) {
+      if (fields.length + found.size > COLUMNS_MAX) {
         throw new ZkraftError(
           'usage',
           `the signals and metadata keys of these tasks need over ${COLUMNS_MAX} columns`,
@@ -89,13 +93,13 @@ export async function* csvOf(
 
   const signals = [...found].filter((name) => name.startsWith('signal.'));
   const columns = [...signals, ...[...found].filter((name) => name.startsWith('metadata.')).sort()];
-  yield stringify([[...FIELDS.map(([name]) => name), ...columns]], CSV_OPTIONS);
+  yield stringify([[...fields.map(([name]) => name), ...columns]], CSV_OPTIONS);
   const text = saved.createReadStream({ start: 0, encoding: 'utf8' });
   let written = 0;
   for await (const lines of splitLines(text, Number.POSITIVE_INFINITY, () => new RangeError())) {
     const rows = lines.map((line): Row => JSON.parse(line));
     yield stringify(
-      rows.map(([fields, named]) => [...fields, ...columns.map((name) => named[name])]),
+      rows.map(([cells, named]) => [...cells, ...columns.map((name) => named[name])]),
       CSV_OPTIONS,
     );
     written += rows.length;

@@ -6,7 +6,7 @@ export const FILTER_OPTIONS = {
   until: stringOption('Only tasks submitted before a time, a UTC date or an age'),
   circuit: stringOption('Filter by circuit ID'),
   'circuit-version': stringOption('Filter by circuit version, or at least its first 4 digits'),
-  tree: stringOption('Filter by tree; a deleted tree needs its ID, and --since or --until'),
+  tree: stringOption('Filter by tree; a deleted tree needs its ID'),
   metadata: { ...METADATA_OPTION, describe: 'Filter by KEY=VALUE of the metadata; may be repeated' },
 } as const;
 
