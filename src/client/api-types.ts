@@ -888,7 +888,7 @@ export interface SubmissionsQuery {
   circuit_id?: string;
   /** Filter by circuit version, or at least its first 4 digits. */
   circuit_version?: string;
-  /** Filter by the ID or name of a stored tree; a deleted tree needs its ID and a time range. */
+  /** Filter by the ID or name of a stored tree; a deleted tree needs its ID. */
   tree_id?: string;
   /** Filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them. */
   metadata?: Metadata;
@@ -1378,7 +1378,7 @@ export interface TasksQuery {
   circuit_id?: string;
   /** Filter by circuit version, or at least its first 4 digits. */
   circuit_version?: string;
-  /** Filter by the ID or name of a stored tree; a deleted tree needs its ID and a time range. */
+  /** Filter by the ID or name of a stored tree; a deleted tree needs its ID. */
   tree_id?: string;
   /** Filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them. */
   metadata?: Metadata;
@@ -1818,6 +1818,12 @@ export interface TaskPage {
   tasks: readonly ListedTask[];
   /** Cursor for the next page; with filters or results, this page may not be full, and the next may be empty. */
   next_cursor?: string;
+  /**
+   * Present if your tasks of the time range include deleted ones, whatever the other filters: the submission
+   * time from which none is missing; with order=oldest, it ignores the time before the cursor, so check
+   * every page (UTC).
+   */
+  complete_from?: string;
   /** X-Request-ID, as in the logs. */
   request_id: string;
 }
