@@ -280,7 +280,7 @@ const markEarlierPath: Step = async (tab, client) => {
 const STEPS: Record<string, Step> = {
   'tags are set, moved and deleted, and select the version of a lookup and of a batch': useTags,
   'a batch names its removed leaves by index, and skips exactly those that the user saw': skipRemoved,
-  'downloads name their leaf, and the shown commands verify them': verifyDownloads,
+  'downloads do not name their leaf, and the shown commands verify them': verifyDownloads,
   'a proof that waits for keys shows their progress': showKeyGeneration,
   'a sparse tree gets no depth that the user did not enter, and a deleted tree has no actions': keepSparseDepth,
   'a lean tree says why it has no Prove button, and a lookup that hangs marks the earlier answer': markEarlierPath,
