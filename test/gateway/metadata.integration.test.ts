@@ -141,7 +141,7 @@ test("a filter combines with the other filters and with paging, and finds only t
     ['tasks', { metadata: { shop: 'b' }, batch_id: batch }, [[]]],
     ['submissions', { metadata, limit: 1 }, [[last], [batch], [first]]],
     ['submissions', { metadata, status: 'unfinished' }, [[last, batch]]],
-    ['submissions', { metadata, circuit_id: 'other' }, [[]]],
+    ['submissions', { metadata, circuit_id: 'merkle-10' }, [[]]],
     ['submissions', { metadata: { order: '2', shop: 'a' } }, [[batch]]],
     ['submissions', { metadata: { order: '3', shop: 'b' } }, [[]]],
   ] as const)

@@ -142,7 +142,9 @@ export async function checkCircuitFilter(
     const subject = circuitId ?? "a circuit of this API key's owner";
     throw new ZkraftError('circuit_not_found', `${version} has never been a version of ${subject}`, {
       field: 'circuit_version',
-      remedy: `zkraft circuits show ${circuitId ?? 'CIRCUIT'} lists the versions`,
+      remedy: circuitId
+        ? `zkraft circuits show ${circuitId} lists its versions`
+        : 'zkraft circuits ls lists your circuits',
     });
   }
 }
