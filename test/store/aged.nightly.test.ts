@@ -242,7 +242,9 @@ async function get(path: string): Promise<void> {
   const response = await fetch(gateway.url + path, { headers: { authorization: `Bearer ${key}` } });
   if (response.headers.get('content-type')?.includes('event-stream')) return await response.body?.cancel();
   const text = await response.text();
-  assert.equal(response.status, 200, text);
+  // A list refuses a circuit or a version that never existed only after its search, whose cost is measured here.
+  const isRefusedFilter = /=(unused|0000)\b/.test(path) && text.includes('"circuit_not_found"');
+  assert.equal(response.status, isRefusedFilter ? 404 : 200, text);
   const cursor = /"next_cursor":"(.*?)"/.exec(text)?.[1];
   if (cursor !== undefined && path.includes('&') && !path.includes('cursor=')) await get(`${path}&cursor=${cursor}`);
 }
