@@ -1,5 +1,7 @@
 /** Drives the console through the life of a list that changes: tags, unfinished imports, removed members and downloads. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import { skipWithoutBrowser } from '../support/chromium.ts';
 import { succeeded, zkraft } from '../support/cli.ts';
@@ -196,7 +198,8 @@ const verifyDownloads: Step = async (tab) => {
     return succeeded(await zkraft(args, {}, directory)).stdout;
   }
   const ofBatch = temporaryDirectory('console');
-  await tab.save('All results', ofBatch);
+  const results = await tab.save('All results', ofBatch);
+  assert.doesNotMatch(readFileSync(join(ofBatch, results), 'utf8'), /leaf_index/);
   const key = await tab.save('verification_key.json', ofBatch);
   assert.match(await runShownCommand(ofBatch), /Verified 2 proofs/);
   await tab.inspect('batch-downloads');
@@ -204,7 +207,7 @@ const verifyDownloads: Step = async (tab) => {
   await tab.follow('Item 1');
   await tab.see('Item 1 (leaf 5)');
   const ofItem = temporaryDirectory('console');
-  assert.match(await tab.save('proof.json', ofItem), /-leaf-5-proof\.json$/);
+  assert.match(await tab.save('proof.json', ofItem), /^[0-9a-f]{8}-item-1-proof\.json$/);
   await tab.save('public.json', ofItem);
   await tab.save('verification_key.json', ofItem);
   assert.match(await runShownCommand(ofItem), /The proof verifies/);
@@ -308,7 +311,7 @@ const markEarlierPath: Step = async (tab, client) => {
 const STEPS: Record<string, Step> = {
   'tags are set, moved and deleted, and select the version of a lookup and of a batch': useTags,
   'a batch names its removed leaves by index, and skips exactly those that the user saw': skipRemoved,
-  'downloads name their leaf, and the shown commands verify them': verifyDownloads,
+  'downloads do not name their leaf, and the shown commands verify them': verifyDownloads,
   'a proof that waits for keys shows their progress': showKeyGeneration,
   'a sparse tree gets no depth that the user did not enter, and a deleted tree has no actions': keepSparseDepth,
   'a lean tree says why it has no Prove button, and a lookup that hangs marks the earlier answer': markEarlierPath,
