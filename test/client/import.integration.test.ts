@@ -429,7 +429,7 @@ describe('the consent of an import or a sync', () => {
     const id = await create(range(4200));
     const { via, sent } = recording();
     await via.importLeaves(id, range(4300, 2), { sync: true, moveMembers: true });
-    const appends = sent.filter((request) => request.includes('"leaves"'));
+    const appends = sent.filter((request) => request.includes('/leaves?'));
     assert.deepEqual(
       appends.map((request) => request.includes('reuse_positions')),
       [true, false],
@@ -456,7 +456,7 @@ describe('the consent of an import or a sync', () => {
         apiKey,
         async fetch(url, init) {
           const response = await fetch(url, init);
-          const text = (await response.text()).replace('"departures":"none"', '"departures":"unknown"');
+          const text = (await response.text()).replace(/"departures":"\w+"/, '"departures":"unknown"');
           return new Response(text, { status: response.status, headers: response.headers });
         },
       });

@@ -173,10 +173,12 @@ describe('importing a changed list', () => {
       await client.truncateTree(id, rows.length - 70);
       const short = await create(kind, rows.slice(0, 70));
       await prune();
-      const [shrunk, expected] = [await client.getTree(id), await client.getTree(short.tree_id)];
+      // The store counts the record of departures separately.
+      const stored = (tree: string) => fixture.store.trees.get('anonymous', tree);
+      const [shrunk, expected] = [await stored(id), await stored(short.tree_id)];
       assert.equal(shrunk.root, expected.root);
       // Each tree's key spreads the 70 leaves differently over the rows of the index, and a row has a format byte.
-      const extraBytes = shrunk.storage_bytes - expected.storage_bytes;
+      const extraBytes = shrunk.storageBytes - expected.storageBytes;
       assert.ok(Math.abs(extraBytes) < 70, `${extraBytes} bytes more than a new tree`);
     });
   }
