@@ -156,7 +156,10 @@ describe('paths from exported blocks', () => {
     const short = await create(LEAN, [poseidon2([11n, 22n]), 33n]);
     const name = await exported(short);
     await client.rollbackTree(short.tree_id, 0);
-    const long = await client.appendLeaves(short.tree_id, [11n, 22n, 33n]);
+    const long = await client.appendLeaves(short.tree_id, [11n, 22n, 33n], {
+      restore_members: true,
+      reuse_positions: true,
+    });
     assert.equal(long.root, short.root);
     assert.equal((await find(await exported(long, name), long, 22n)).leafIndex, 1);
   });
