@@ -464,7 +464,7 @@ export class Leader {
         // The leases of one entry form one assignment.
         const isLastLease = event === entry.at(-1);
         if (!isLastLease) break;
-        this.speeds.leased(event.lease, now());
+        this.speeds.leased(event.lease, now(), entry.filter(({ kind }) => kind === 'assigned').length);
         this.deliveries.send(event.lease);
         break;
       }
@@ -563,12 +563,14 @@ export class Leader {
       this.#options.logger.warn({ worker_id: workerId }, `worker will not be assigned tasks: ${problem}`);
   }
 
-  /** Charges the owner for a lease that ended without a proof. */
+  /** Charges the owner for a lease that ended without a proof. It shares the time so far with the rest of its assignment. */
   #accountForFailure(event: LeaseEnded): void {
-    const { lease } = event;
-    const elapsedMs = this.speeds.meter(lease, this.#options.now());
+    const { lease, code } = event;
     // An excused attempt adds nothing to the owner's usage, and costs only the estimate in the fair queue.
     const isExcused = this.#faults.isOwnerExcused(event);
+    // After a witness timeout, the worker returns the other tasks, which are excused and so must not take a share.
+    const isShared = !isExcused && failureRuleOf(code).deadline !== 'witness';
+    const elapsedMs = this.speeds.meter(lease, this.#options.now(), isShared ? Number.POSITIVE_INFINITY : 1);
     this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);
     if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
   }

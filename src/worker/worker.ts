@@ -247,6 +247,7 @@ class RunningWorker implements Worker {
       metrics,
       currentConnection: () => this.#link.current,
       isActive: (key) => this.#tasks.has(key),
+      tasksAhead: (epoch) => this.#tasks.tasksAhead(epoch),
     });
     this.#tester =
       options.testBackend &&

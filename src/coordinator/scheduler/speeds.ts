@@ -22,6 +22,8 @@ interface Timing {
   startedMs: number;
   /** Time up to which `meter` has attributed the assignment's duration to its tasks. */
   meteredMs: number;
+  /** Number of tasks that have not had their time from `meter`. */
+  unmeteredTasks: number;
   completed: number;
 }
 
@@ -55,9 +57,9 @@ export class WorkerSpeeds {
     this.#isLeaderBehind = isLeaderBehind;
   }
 
-  /** Starts timing an assignment. */
-  leased({ epoch }: LeaseRef, nowMs: number): void {
-    this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, completed: 0 });
+  /** Starts timing an assignment of `tasks` tasks. */
+  leased({ epoch }: LeaseRef, nowMs: number, tasks = 1): void {
+    this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, unmeteredTasks: tasks, completed: 0 });
   }
 
   /** Corrects the start time of an assignment when the worker's start report arrives. */
@@ -69,19 +71,21 @@ export class WorkerSpeeds {
   }
 
   /**
-   * Returns the proving time of a task that ends now: the whole milliseconds since its assignment started, or since the
-   * previous task of the assignment ended. If further tasks end with it, `sharers` counts them and the task, and each gets
-   * an equal share. Returns undefined for a lease that a previous leader granted.
+   * Returns the proving time of a task that ends now: an equal share, in whole milliseconds, of the assignment's time that
+   * no task has had yet. `sharers` counts the tasks on which that time was spent, including this one. It is limited to the
+   * tasks that remain, so the last one takes the rest, and the total does not depend on it. Returns undefined for a lease
+   * that a previous leader granted.
    */
   meter(lease: LeaseRef, nowMs: number, sharers = 1): number | undefined {
     const work = this.#running.get(lease.epoch);
     if (work === undefined) return undefined;
-    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / sharers);
+    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / Math.min(sharers, work.unmeteredTasks));
+    work.unmeteredTasks = Math.max(1, work.unmeteredTasks - 1);
     work.meteredMs = Math.max(work.startedMs, work.meteredMs) + provingMs;
     return provingMs;
   }
 
-  /** Returns the time that `meter` would attribute to the task now, or 0 if that is unknown. */
+  /** Returns the time of the task's assignment that `meter` has not attributed, or 0 if that is unknown. */
   unmeteredMs({ epoch }: LeaseRef, nowMs: number): number {
     const work = this.#running.get(epoch);
     return work === undefined ? 0 : Math.max(0, Math.round(nowMs - Math.max(work.startedMs, work.meteredMs)));

@@ -10,7 +10,12 @@
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
 import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
-import { RemoteError, type ReportFailureRequest, type TaskProof } from '../../common/rpc/index.ts';
+import {
+  RemoteError,
+  type ReportCompletionRequest,
+  type ReportFailureRequest,
+  type TaskProof,
+} from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import type { PackedClaim } from '../../prover/internal.ts';
 import {
@@ -20,7 +25,6 @@ import {
   isDefiniteClaim,
   kindOf,
   type StagesMs,
-  type WorkerTimings,
 } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -109,7 +113,7 @@ export class Reports {
    * Handles the proofs of different tasks of one assignment, and commits the valid ones together. A rejected proof does
    * not affect the others.
    */
-  complete(proofs: readonly TaskProof[], keyHash: string, timings?: WorkerTimings): Promise<Rejections> {
+  complete({ proofs, timings, tasksAhead = 0 }: ReportCompletionRequest, keyHash: string): Promise<Rejections> {
     const { replica, now } = this.#options;
     const receivedAtMs = replica.nowMs;
     const verifyingSinceMs = now();
@@ -125,7 +129,7 @@ export class Reports {
       else if (this.#verifying.has(task)) check = this.#awaitEarlierReport(task);
       else {
         newTasks.push(task);
-        check = this.#verify(lease, task, proof, proofs.length - position);
+        check = this.#verify(lease, task, proof, proofs.length - position, tasksAhead);
       }
       const recordRejection = (error: unknown): undefined => {
         rejections.set(lease.taskId, error);
@@ -290,16 +294,22 @@ export class Reports {
 
   /**
    * Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits.
-   * `remaining` counts this proof and those after it in the report.
+   * `remaining` counts this proof and those after it in the report. They share their time with `tasksAhead` later tasks.
    */
-  #verify(lease: LeaseRef, task: LiveTask, request: TaskProof, remaining: number): Promise<VerifiedProof> {
+  #verify(
+    lease: LeaseRef,
+    task: LiveTask,
+    request: TaskProof,
+    remaining: number,
+    tasksAhead: number,
+  ): Promise<VerifiedProof> {
     const { replica, validator, leases, speeds, now } = this.#options;
     const nowMs = now();
     leases.renew(lease, nowMs);
     // Measure the time before verification, which is not the worker's work.
     // A repeated report keeps its first measurement, and a lease that this leader has not timed gets an estimate.
     let measuredMs = this.#provingMs.get(task);
-    measuredMs ??= speeds.meter(lease, nowMs, remaining);
+    measuredMs ??= speeds.meter(lease, nowMs, remaining + tasksAhead);
     const provingMs = measuredMs ?? this.#estimateMs(task);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals, backend } = request;

@@ -432,11 +432,12 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     }),
     completion: {
       method: 'ReportCompletion',
-      async respond(caller, { proofs, timings }) {
+      async respond(caller, request) {
+        const { proofs } = request;
         const { replica, reports } = requireLeading();
         requireWorkerId(replica.state, caller, proofs[0]?.lease?.workerId);
         for (const { lease } of proofs) countIfStale(replica, lease, caller.account);
-        const rejections = await reports.complete(proofs, caller.keyHash, timings);
+        const rejections = await reports.complete(request, caller.keyHash);
         metrics.add('coordinator_rpc_total', { method: this.method, code: 'ok' }, proofs.length - rejections.size);
         return rejections;
       },

@@ -161,8 +161,12 @@ export class Connection {
   }
 
   /** Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
-  async reportCompletion(proofs: TaskProof[], timings?: WorkerTimings): Promise<Map<number, RemoteError>> {
-    const { rejected } = await this.#report({ $case: 'completion', value: { proofs, timings } }, REPORT_MS);
+  async reportCompletion(
+    proofs: TaskProof[],
+    timings?: WorkerTimings,
+    tasksAhead?: number,
+  ): Promise<Map<number, RemoteError>> {
+    const { rejected } = await this.#report({ $case: 'completion', value: { proofs, timings, tasksAhead } }, REPORT_MS);
     const errors = new Map<number, RemoteError>();
     for (const { position, error } of rejected) {
       if (error !== undefined) errors.set(position, this.#handleError(fromErrorDetail(error)));

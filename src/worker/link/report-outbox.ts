@@ -28,7 +28,7 @@ const PROOFS_SENDING_MAX = 240;
 const GATHER_MS_MAX = 1_000;
 /** Upper bound on the encoded size of a proof's report, without its worker ID, backend name and public signals. */
 const COMPLETION_BYTES = 350;
-/** Upper bound on the encoded size of a message's number and timings. */
+/** Upper bound on the encoded size of a message's number, timings and `tasksAhead`. */
 const MESSAGE_BYTES = 64;
 
 /** One failure, or proofs of one assignment, that are sent together. */
@@ -36,6 +36,8 @@ interface Message {
   readonly reports: Report[];
   /** The mean of the proofs that were gathered together, also if they need several messages. */
   readonly timings?: WorkerTimings | undefined;
+  /** See `tasks_ahead` in worker.proto. */
+  readonly tasksAhead?: number;
   readonly addedMs: number;
   readonly retries: number;
 }
@@ -45,6 +47,8 @@ export type Settlement = 'acknowledged' | 'stale' | 'refused';
 export interface OutboxOptions {
   /** Waits for a registered connection or for `signal`. */
   readonly connected: (signal: AbortSignal) => Promise<Connection>;
+  /** Returns the work done so far on the unfinished tasks of the assignment with this epoch, as a number of tasks. */
+  readonly tasksAhead: (epoch: bigint) => number;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
@@ -120,8 +124,11 @@ export class Outbox {
     const { reports } = gathering.message;
     const size = proofsPerMessage(reports);
     const timings = meanTimings(proofsOf(reports).map((proof) => proof.timings));
-    for (let at = 0; at < reports.length; at += size)
-      this.#enqueue({ timings, ...gathering.message, reports: reports.slice(at, at + size) });
+    const unfinished = this.#options.tasksAhead(epoch);
+    for (let at = 0; at < reports.length; at += size) {
+      const tasksAhead = unfinished + Math.max(0, reports.length - at - size);
+      this.#enqueue({ timings, tasksAhead, ...gathering.message, reports: reports.slice(at, at + size) });
+    }
   }
 
   /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
@@ -175,7 +182,7 @@ export class Outbox {
   }
 
   async #settleOrRetry(
-    { reports, timings, addedMs, retries }: Message,
+    { reports, timings, tasksAhead = 0, addedMs, retries }: Message,
     errors: ReadonlyMap<number, unknown>,
   ): Promise<void> {
     const { backoff, clock, random, logger, onSettled } = this.#options;
@@ -205,7 +212,7 @@ export class Outbox {
     }
     if (unsettled.length === 0) return;
     await sleep(clock, backoffMs(retries, backoff, random()), this.#stop.signal);
-    this.#enqueue({ reports: unsettled, timings, addedMs, retries: retries + 1 });
+    this.#enqueue({ reports: unsettled, timings, tasksAhead, addedMs, retries: retries + 1 });
   }
 }
 
@@ -224,10 +231,10 @@ const proofsOf = (reports: readonly Report[]): CompletionReport[] =>
 /** Resolves with the errors of individual proofs by position, and rejects with an error of the whole message. */
 async function sendMessage(
   connection: Connection,
-  { reports, timings }: Message,
+  { reports, timings, tasksAhead }: Message,
 ): Promise<ReadonlyMap<number, unknown>> {
   const [first] = reports as [Report];
-  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports), timings);
+  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports), timings, tasksAhead);
   const location = first.location && { callers: [], ...first.location };
   await connection.reportFailure({ ...first, location });
   return new Map();

@@ -104,7 +104,9 @@ export class Reporter {
       this.#rememberFinished(task.lease);
       this.#count(task.circuit.circuitId, result.outcome);
     }
-    if (!expectsMore) this.outbox.flush(task.lease);
+    // The prover delivers the proofs that it made together within one turn of the event loop. They must share a report,
+    // which gives them equal timings and costs.
+    if (!expectsMore) setImmediate(() => this.outbox.flush(task.lease));
   }
 
   reportFailure(report: FailureReport, outcome: Outcome): void {

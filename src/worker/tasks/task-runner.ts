@@ -92,8 +92,8 @@ interface Chunk {
   readonly tasks: readonly [Task, ...Task[]];
   /** Unfinished tasks by lease key. */
   readonly unfinished: Map<string, Task>;
-  /** The tasks on which the prover has started to work. */
-  readonly begun: Set<Task | undefined>;
+  /** The tasks on which the prover has started to work, each with the time at which it did. */
+  readonly begun: Map<Task | undefined, number>;
   readonly abort: AbortController;
   running: boolean;
   readonly receivedAtMs: number;
@@ -102,6 +102,8 @@ interface Chunk {
   /** Time at which the circuit was loaded and proving started. */
   startedAtMs: number | undefined;
   lastProofAtMs?: number;
+  /** Time for which the prover worked on the task of the last proof, perhaps among others. */
+  lastProofMs?: number;
   hasReportedStart: boolean;
   /** Restarts the running proofs without the revoked tasks. Defined while the chunk is proving. */
   restartSoon?: (() => void) | undefined;
@@ -176,6 +178,23 @@ export class TaskRunner {
     return counts;
   }
 
+  /**
+   * Returns the work done so far on the unfinished tasks of an assignment, as a number of whole tasks. Each is expected
+   * to take as long as the last proof.
+   */
+  tasksAhead(epoch: bigint): number {
+    const chunk = [...this.#chunks].find(({ tasks }) => tasks[0].lease.epoch === epoch);
+    if (chunk === undefined) return 0;
+    const { unfinished, begun, lastProofMs = 0 } = chunk;
+    const nowMs = this.#options.clock.nowMs();
+    let tasks = 0;
+    for (const task of unfinished.values()) {
+      const workedMs = nowMs - (begun.get(task) ?? nowMs);
+      tasks += Math.min(1, workedMs / Math.max(1, lastProofMs));
+    }
+    return Math.round(tasks);
+  }
+
   leases(): Lease[] {
     const tasks = [...this.#chunks].flatMap(({ unfinished }) => [...unfinished.values()]);
     return [...tasks, ...this.#withheld.values()].map(({ lease }) => lease);
@@ -190,7 +209,7 @@ export class TaskRunner {
     const chunk: Chunk = {
       tasks,
       unfinished,
-      begun: new Set(),
+      begun: new Map(),
       abort: new AbortController(),
       running: false,
       receivedAtMs: this.#options.clock.nowMs(),
@@ -291,6 +310,7 @@ export class TaskRunner {
     if (result.kind === 'proved') {
       const proofMs = clock.nowMs() - (chunk.lastProofAtMs ?? chunk.startedAtMs ?? 0);
       chunk.lastProofAtMs = clock.nowMs();
+      chunk.lastProofMs = clock.nowMs() - (chunk.begun.get(task) ?? clock.nowMs());
       const expectsMore = proofMs < QUICK_PROOF_MS && chunk.unfinished.size > 1 && !this.#draining;
       onEnd(task, result, expectsMore);
       return;
@@ -441,7 +461,8 @@ export class TaskRunner {
     const remaining = [...chunk.unfinished.values()];
     const { payload, witnessLimits, ownerTag: owner } = chunk.tasks[0];
     const onItemStart = (position: number): void => {
-      chunk.begun.add(remaining[position]);
+      const task = remaining[position];
+      if (!chunk.begun.has(task)) chunk.begun.set(task, clock.nowMs());
     };
     const items = kindOf(payload).prove(remaining, {
       prover,

@@ -331,7 +331,14 @@ export interface StartTaskRequest {
  */
 export interface ReportCompletionRequest {
   proofs: TaskProof[];
-  timings?: ProofTimings | undefined;
+  timings?:
+    | ProofTimings
+    | undefined;
+  /**
+   * The work that the worker has already done on the assignment's unreported tasks, as a number of whole tasks. The leader
+   * leaves them their share of the time so far. It does not change the total time of the assignment.
+   */
+  tasksAhead?: number | undefined;
 }
 
 /**
@@ -2578,7 +2585,7 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return { proofs: [], timings: undefined };
+  return { proofs: [], timings: undefined, tasksAhead: undefined };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
@@ -2588,6 +2595,9 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
     }
     if (message.timings !== undefined) {
       ProofTimings.encode(message.timings, writer.uint32(18).fork()).join();
+    }
+    if (message.tasksAhead !== undefined) {
+      writer.uint32(24).uint32(message.tasksAhead);
     }
     return writer;
   },
@@ -2619,6 +2629,14 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
             }
 
             message.timings = ProofTimings.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.tasksAhead = reader.uint32();
             continue;
           }
         }
