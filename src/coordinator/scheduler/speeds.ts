@@ -18,12 +18,16 @@ const CIRCUITS_MAX = 4_096;
 /** Weight of the latest assignment in a circuit's average time per proof. */
 const SMOOTHING = 0.2;
 
+type Assignment = Pick<LeaseRef, 'epoch'>;
+
 interface Timing {
   startedMs: number;
   /** Time up to which `meter` has attributed the assignment's duration to its tasks. */
   meteredMs: number;
   /** Number of tasks that have not had their time from `meter`. */
   unmeteredTasks: number;
+  /** Time that `borrow` has moved to this assignment, less the time that it has moved away. */
+  borrowedMs: number;
   completed: number;
 }
 
@@ -59,7 +63,13 @@ export class WorkerSpeeds {
 
   /** Starts timing an assignment of `tasks` tasks. */
   leased({ epoch }: LeaseRef, nowMs: number, tasks = 1): void {
-    this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, unmeteredTasks: tasks, completed: 0 });
+    this.#running.set(epoch, {
+      startedMs: nowMs,
+      meteredMs: nowMs,
+      unmeteredTasks: tasks,
+      borrowedMs: 0,
+      completed: 0,
+    });
   }
 
   /** Corrects the start time of an assignment when the worker's start report arrives. */
@@ -79,16 +89,36 @@ export class WorkerSpeeds {
   meter(lease: LeaseRef, nowMs: number, sharers = 1): number | undefined {
     const work = this.#running.get(lease.epoch);
     if (work === undefined) return undefined;
-    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / Math.min(sharers, work.unmeteredTasks));
-    work.unmeteredTasks = Math.max(1, work.unmeteredTasks - 1);
+    const shares = Math.max(1, Math.min(sharers, work.unmeteredTasks));
+    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / shares);
+    work.unmeteredTasks -= 1;
     work.meteredMs = Math.max(work.startedMs, work.meteredMs) + provingMs;
     return provingMs;
   }
 
-  /** Returns the time of the task's assignment that `meter` has not attributed, or 0 if that is unknown. */
-  unmeteredMs({ epoch }: LeaseRef, nowMs: number): number {
+  /**
+   * Moves up to `ms` of the lenders' unmetered time to an assignment that has used their threads, from the first lender on.
+   * All must be assignments of one owner.
+   */
+  borrow({ epoch }: Assignment, lenders: readonly Assignment[], ms: number, nowMs: number): void {
     const work = this.#running.get(epoch);
-    return work === undefined ? 0 : Math.max(0, Math.round(nowMs - Math.max(work.startedMs, work.meteredMs)));
+    if (work === undefined || work.unmeteredTasks <= 0) return;
+    let wantedMs = Math.max(0, Math.round(ms));
+    for (const lender of lenders) {
+      const other = this.#running.get(lender.epoch);
+      if (other === undefined || other.unmeteredTasks <= 0) continue;
+      const movedMs = Math.min(wantedMs, this.unmeteredMs(lender, nowMs));
+      other.borrowedMs -= movedMs;
+      work.borrowedMs += movedMs;
+      wantedMs -= movedMs;
+    }
+  }
+
+  /** Returns the time of the task's assignment that `meter` has not attributed, or 0 if that is unknown. */
+  unmeteredMs({ epoch }: Assignment, nowMs: number): number {
+    const work = this.#running.get(epoch);
+    if (work === undefined) return 0;
+    return Math.max(0, Math.round(nowMs + work.borrowedMs - Math.max(work.startedMs, work.meteredMs)));
   }
 
   /**
@@ -117,7 +147,7 @@ export class WorkerSpeeds {
     const knownMs = isBehind ? this.of(workerId, circuitDigest) : undefined;
     if (isBehind && knownMs === undefined && work.completed === 1) return;
     // The wait for verification is not the worker's time. It would shrink the chunks just when the leader is behind.
-    const endedMs = work.meteredMs > work.startedMs ? work.meteredMs : nowMs;
+    const endedMs = work.meteredMs > work.startedMs ? work.meteredMs - work.borrowedMs : nowMs;
     const msPerProof = Math.min(elapsedMs, knownMs ?? elapsedMs, (endedMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);

@@ -32,6 +32,7 @@ import type { ProgressMonitor } from '../progress.ts';
 import type { Decision, Replica } from '../replica.ts';
 import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
 import {
+  assignmentsOf,
   hasExternalProver,
   isLastAttempt,
   isSameRequest,
@@ -113,7 +114,8 @@ export class Reports {
    * Handles the proofs of different tasks of one assignment, and commits the valid ones together. A rejected proof does
    * not affect the others.
    */
-  complete({ proofs, timings, tasksAhead = 0 }: ReportCompletionRequest, keyHash: string): Promise<Rejections> {
+  complete(request: ReportCompletionRequest, keyHash: string): Promise<Rejections> {
+    const { proofs, timings, tasksAhead = 0 } = request;
     const { replica, now } = this.#options;
     const receivedAtMs = replica.nowMs;
     const verifyingSinceMs = now();
@@ -128,6 +130,7 @@ export class Reports {
       else if (task === undefined) check = this.#requireCompleted(lease);
       else if (this.#verifying.has(task)) check = this.#awaitEarlierReport(task);
       else {
+        if (newTasks.length === 0) this.#borrowTime(lease, task, request);
         newTasks.push(task);
         check = this.#verify(lease, task, proof, proofs.length - position, tasksAhead);
       }
@@ -152,6 +155,26 @@ export class Reports {
     });
     for (const task of newTasks) this.#verifying.set(task, done);
     return done;
+  }
+
+  /**
+   * Charges a report's assignment for the threads that it has used while the worker's other assignments waited for them.
+   * Only time that the leader has measured moves, and only between tasks of one owner and circuit.
+   */
+  #borrowTime(lease: LeaseRef, { spec }: LiveTask, request: ReportCompletionRequest): void {
+    const { replica, speeds, now } = this.#options;
+    const { proofs, timings, tasksAhead = 0, othersWaitedMs = 0 } = request;
+    if (timings === undefined || othersWaitedMs === 0) return;
+    const workMs = (proofs.length + tasksAhead) * (timings.witness + timings.proof + timings.verification);
+    const excessMs = workMs - speeds.unmeteredMs(lease, now());
+    const lenders = assignmentsOf(replica.state, lease.workerId).filter(
+      (other) =>
+        other.epoch !== lease.epoch &&
+        other.spec.owner === spec.owner &&
+        other.spec.circuitDigest === spec.circuitDigest,
+    );
+    // A worker starts its assignments in order, so those that waited are the newest.
+    speeds.borrow(lease, lenders.reverse(), Math.min(excessMs, othersWaitedMs), now());
   }
 
   /** Gives a repeated proof the outcome of the task's report that is still in progress. */

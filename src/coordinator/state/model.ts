@@ -375,11 +375,14 @@ export function tasksSharingEpoch(
 export const tasksOf = (state: CoordinatorState, workerId: string): LiveTask[] =>
   [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((epoch) => tasksSharingEpoch(state, { workerId, epoch }));
 
-/** Returns the first task and the number of tasks that are still leased, for each of a worker's assignments. */
-export const assignmentsOf = (state: CoordinatorState, workerId: string): { spec: TaskSpec; tasks: number }[] =>
-  [...(state.leases.get(workerId)?.values() ?? [])].map((ids) => {
+/** Returns the epoch, the first task and the number of tasks that are still leased, for each of a worker's assignments. */
+export const assignmentsOf = (
+  state: CoordinatorState,
+  workerId: string,
+): { epoch: number; spec: TaskSpec; tasks: number }[] =>
+  [...(state.leases.get(workerId) ?? [])].map(([epoch, ids]) => {
     const [first = ''] = ids;
-    return { spec: (state.tasks.get(first) as LiveTask).spec, tasks: ids.size };
+    return { epoch, spec: (state.tasks.get(first) as LiveTask).spec, tasks: ids.size };
   });
 
 /** Returns the tasks that are leased to any worker, in the order of their assignments. */

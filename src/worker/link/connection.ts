@@ -31,6 +31,7 @@ import {
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
   RemoteError,
+  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendHeartbeatRequest,
   type SendHeartbeatResponse,
@@ -41,7 +42,6 @@ import {
   type WatchLeaderResponse,
   WORKER_KEY_HEADER,
 } from '../../common/rpc/index.ts';
-import type { WorkerTimings } from '../../tasks/index.ts';
 
 /**
  * Registration deadline. The deadline is long enough for a Raft commit, and limits the time spent on an unresponsive
@@ -68,6 +68,9 @@ const CLOSING_CODES = new Set(['not_leader', 'unknown_worker']);
 
 type Done<Response> = (error: ServiceError | null, response: Response) => void;
 type Start<Response> = (metadata: Metadata, options: Partial<CallOptions>, done: Done<Response>) => ClientUnaryCall;
+
+/** The measurements that accompany a report of proofs. */
+export type ReportTimes = Omit<ReportCompletionRequest, 'proofs'>;
 
 export interface ConnectionOptions {
   readonly address: string;
@@ -161,12 +164,8 @@ export class Connection {
   }
 
   /** Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
-  async reportCompletion(
-    proofs: TaskProof[],
-    timings?: WorkerTimings,
-    tasksAhead?: number,
-  ): Promise<Map<number, RemoteError>> {
-    const { rejected } = await this.#report({ $case: 'completion', value: { proofs, timings, tasksAhead } }, REPORT_MS);
+  async reportCompletion(proofs: TaskProof[], times?: ReportTimes): Promise<Map<number, RemoteError>> {
+    const { rejected } = await this.#report({ $case: 'completion', value: { proofs, ...times } }, REPORT_MS);
     const errors = new Map<number, RemoteError>();
     for (const { position, error } of rejected) {
       if (error !== undefined) errors.set(position, this.#handleError(fromErrorDetail(error)));

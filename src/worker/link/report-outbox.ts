@@ -10,9 +10,9 @@
 import { setMaxListeners } from 'node:events';
 import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../../common/index.ts';
 import { type Lease, REPORT_BYTES_MAX, RemoteError } from '../../common/rpc/index.ts';
-import { meanTimings, type WorkerTimings } from '../../tasks/index.ts';
+import { meanTimings } from '../../tasks/index.ts';
 import { type Clock, sleep } from '../clock.ts';
-import type { Connection } from './connection.ts';
+import type { Connection, ReportTimes } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
 import type { CompletionReport, Report } from './report.ts';
 import { leaseKey, taskLogFields } from './report.ts';
@@ -28,16 +28,14 @@ const PROOFS_SENDING_MAX = 240;
 const GATHER_MS_MAX = 1_000;
 /** Upper bound on the encoded size of a proof's report, without its worker ID, backend name and public signals. */
 const COMPLETION_BYTES = 350;
-/** Upper bound on the encoded size of a message's number, timings and `tasksAhead`. */
-const MESSAGE_BYTES = 64;
+/** Upper bound on the encoded size of a message's number and times. */
+const MESSAGE_BYTES = 72;
 
 /** One failure, or proofs of one assignment, that are sent together. */
 interface Message {
   readonly reports: Report[];
-  /** The mean of the proofs that were gathered together, also if they need several messages. */
-  readonly timings?: WorkerTimings | undefined;
-  /** See `tasks_ahead` in worker.proto. */
-  readonly tasksAhead?: number;
+  /** Its `timings` are the mean of the proofs that were gathered together, also if they need several messages. */
+  readonly times?: ReportTimes | undefined;
   readonly addedMs: number;
   readonly retries: number;
 }
@@ -124,10 +122,12 @@ export class Outbox {
     const { reports } = gathering.message;
     const size = proofsPerMessage(reports);
     const timings = meanTimings(proofsOf(reports).map((proof) => proof.timings));
+    const waitedMs = proofsOf(reports).reduce((sum, proof) => sum + proof.othersWaitedMs, 0);
     const unfinished = this.#options.tasksAhead(epoch);
     for (let at = 0; at < reports.length; at += size) {
       const tasksAhead = unfinished + Math.max(0, reports.length - at - size);
-      this.#enqueue({ timings, tasksAhead, ...gathering.message, reports: reports.slice(at, at + size) });
+      const times = { timings, tasksAhead, othersWaitedMs: at === 0 ? Math.round(waitedMs) : 0 };
+      this.#enqueue({ times, ...gathering.message, reports: reports.slice(at, at + size) });
     }
   }
 
@@ -182,7 +182,7 @@ export class Outbox {
   }
 
   async #settleOrRetry(
-    { reports, timings, tasksAhead = 0, addedMs, retries }: Message,
+    { reports, times, addedMs, retries }: Message,
     errors: ReadonlyMap<number, unknown>,
   ): Promise<void> {
     const { backoff, clock, random, logger, onSettled } = this.#options;
@@ -212,7 +212,7 @@ export class Outbox {
     }
     if (unsettled.length === 0) return;
     await sleep(clock, backoffMs(retries, backoff, random()), this.#stop.signal);
-    this.#enqueue({ reports: unsettled, timings, tasksAhead, addedMs, retries: retries + 1 });
+    this.#enqueue({ reports: unsettled, times, addedMs, retries: retries + 1 });
   }
 }
 
@@ -229,12 +229,9 @@ const proofsOf = (reports: readonly Report[]): CompletionReport[] =>
   reports.filter((report) => report.kind === 'completion');
 
 /** Resolves with the errors of individual proofs by position, and rejects with an error of the whole message. */
-async function sendMessage(
-  connection: Connection,
-  { reports, timings, tasksAhead }: Message,
-): Promise<ReadonlyMap<number, unknown>> {
+async function sendMessage(connection: Connection, { reports, times }: Message): Promise<ReadonlyMap<number, unknown>> {
   const [first] = reports as [Report];
-  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports), timings, tasksAhead);
+  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports), times);
   const location = first.location && { callers: [], ...first.location };
   await connection.reportFailure({ ...first, location });
   return new Map();

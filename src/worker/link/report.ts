@@ -12,7 +12,7 @@ export interface Attempt {
   readonly traceId?: string | undefined;
 }
 
-export interface CompletionReport extends Attempt {
+export interface CompletionReport extends Attempt, ProofTimes {
   readonly kind: 'completion';
   readonly circuitId: string;
   /** The Groth16 proof in the 256-byte encoding of worker.proto. */
@@ -20,7 +20,13 @@ export interface CompletionReport extends Attempt {
   /** Public signals: 32 bytes each, big-endian, in the circuit's order. */
   readonly publicSignals: Uint8Array[];
   readonly backend: string;
+}
+
+/** The measurements of one proof. */
+export interface ProofTimes {
   readonly timings: WorkerTimings;
+  /** See `others_waited_ms` in worker.proto. */
+  readonly othersWaitedMs: number;
 }
 
 export interface FailureReport extends Attempt {
@@ -53,7 +59,7 @@ export function completionOf(
   { lease, requestId, traceId }: Attempt,
   circuitId: string,
   { proof, publicSignals, backend }: ProveResult,
-  timings: WorkerTimings,
+  { timings, othersWaitedMs }: ProofTimes,
 ): CompletionReport {
   return {
     kind: 'completion',
@@ -65,6 +71,7 @@ export function completionOf(
     publicSignals: publicSignals.map((signal, i) => toBytesBE(parseElement(signal, `publicSignals[${i}]`, 'internal'))),
     backend,
     timings,
+    othersWaitedMs,
   };
 }
 

@@ -5,7 +5,7 @@ import { ZkraftError } from '../../common/index.ts';
 import type { Lease } from '../../common/rpc/index.ts';
 import { builtInCircuit } from '../../prover/internal.ts';
 import type { ProveResult, Prover } from '../../prover/types.ts';
-import { kindOf, type WorkerTimings } from '../../tasks/index.ts';
+import { kindOf } from '../../tasks/index.ts';
 import type { Outcome, WorkerMetrics } from '../health/metrics.ts';
 import type { Connection } from '../link/connection.ts';
 import { isPermanentRejection } from '../link/connection.ts';
@@ -15,6 +15,7 @@ import {
   type FailureReport,
   leaseKey,
   locationOf,
+  type ProofTimes,
   type Report,
   taskLogFields,
 } from '../link/report.ts';
@@ -98,7 +99,7 @@ export class Reporter {
    * a proof waits for the next ones of its assignment.
    */
   reportResult(task: Task, result: TaskResult, expectsMore = false): void {
-    if (result.kind === 'proved') this.#onProved(task, result.result, result.timings);
+    if (result.kind === 'proved') this.#onProved(task, result.result, result);
     else if (result.kind === 'failed') this.#onFailed(task, result.error, result.outcome);
     else {
       this.#rememberFinished(task.lease);
@@ -114,11 +115,11 @@ export class Reporter {
     this.outbox.add(report);
   }
 
-  #onProved(task: Task, result: ProveResult, timings: WorkerTimings): void {
+  #onProved(task: Task, result: ProveResult, times: ProofTimes): void {
     const { metrics, logger } = this.#options;
     const { circuitId } = task.circuit;
     try {
-      const report = completionOf(task, circuitId, result, timings);
+      const report = completionOf(task, circuitId, result, times);
       logger.debug({ circuit: circuitId, backend: result.backend, ...taskLogFields(task) }, 'proof generated');
       this.outbox.add(report);
     } catch (thrown) {

@@ -18,7 +18,7 @@ import { failureRuleOf, kindOf, type WorkerTimings } from '../../tasks/index.ts'
 import type { Clock } from '../clock.ts';
 import type { Outcome, Stage } from '../health/metrics.ts';
 import type { CheckedItem, CircuitName } from '../link/assignment.ts';
-import { type Attempt, leaseKey } from '../link/report.ts';
+import { type Attempt, leaseKey, type ProofTimes } from '../link/report.ts';
 import type { BackendTester } from './backend-tester.ts';
 
 /** Time after an abort at which the assignment's slot is freed for other work, even if the prover has not stopped. */
@@ -52,7 +52,7 @@ export interface Task extends CheckedItem, Attempt {
 
 /** The result of a task. A `revoked` result is not reported, because the coordinator itself ended the lease. */
 export type TaskResult =
-  | { readonly kind: 'proved'; readonly result: ProveResult; readonly timings: WorkerTimings }
+  | ({ readonly kind: 'proved'; readonly result: ProveResult } & ProofTimes)
   | { readonly kind: 'failed'; readonly error: ZkraftError; readonly outcome: Outcome }
   | { readonly kind: 'revoked'; readonly outcome: Outcome };
 
@@ -104,6 +104,8 @@ interface Chunk {
   lastProofAtMs?: number;
   /** Time for which the prover worked on the task of the last proof, perhaps among others. */
   lastProofMs?: number;
+  /** Time up to which the proofs of other chunks have reported this chunk's wait for a thread. */
+  waitCountedToMs?: number;
   hasReportedStart: boolean;
   /** Restarts the running proofs without the revoked tasks. Defined while the chunk is proving. */
   restartSoon?: (() => void) | undefined;
@@ -484,7 +486,7 @@ export class TaskRunner {
         if (task === undefined) continue;
         const result: TaskResult =
           'result' in value
-            ? { kind: 'proved', result: value.result, timings: stagesOf(chunk, value.result.timings, clock.nowMs()) }
+            ? this.#proved(chunk, value.result)
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
         this.#finish(chunk, leaseKey(task.lease), result);
         hasTimedOut = result.kind === 'failed' && failureRuleOf(result.error.code).deadline === 'witness';
@@ -506,6 +508,22 @@ export class TaskRunner {
     // Normally every task has finished by now, and this result applies to none.
     const error = new ZkraftError('prover_crashed', 'the prover finished the batch without a result for this task');
     return { kind: 'failed', error, outcome: 'failed' };
+  }
+
+  /** Measures a proof that has just ended, and how long the chunks of its owner and circuit have waited meanwhile. */
+  #proved(chunk: Chunk, result: ProveResult): TaskResult {
+    const nowMs = this.#options.clock.nowMs();
+    const [{ ownerTag, circuit }] = chunk.tasks;
+    let othersWaitedMs = 0;
+    for (const other of this.#chunks) {
+      const [task] = other.tasks;
+      const isAlike = task.ownerTag === ownerTag && task.circuit.manifestDigest === circuit.manifestDigest;
+      if (other === chunk || !isAlike || other.startedAtMs === undefined) continue;
+      const [begunAtMs = nowMs] = other.begun.values();
+      othersWaitedMs += begunAtMs - (other.waitCountedToMs ?? other.startedAtMs);
+      other.waitCountedToMs = begunAtMs;
+    }
+    return { kind: 'proved', result, timings: stagesOf(chunk, result.timings, nowMs), othersWaitedMs };
   }
 
   /** Waits for the prover, but for at most `ABORT_GRACE_MS` after `signal` is aborted. */

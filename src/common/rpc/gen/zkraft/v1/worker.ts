@@ -338,7 +338,14 @@ export interface ReportCompletionRequest {
    * The work that the worker has already done on the assignment's unreported tasks, as a number of whole tasks. The leader
    * leaves them their share of the time so far. It does not change the total time of the assignment.
    */
-  tasksAhead?: number | undefined;
+  tasksAhead?:
+    | number
+    | undefined;
+  /**
+   * The time for which the worker's other assignments of the same owner and circuit have waited for a thread, and which no
+   * earlier report has counted. If these proofs took more time than their own slot had, the leader takes it from those slots.
+   */
+  othersWaitedMs?: number | undefined;
 }
 
 /**
@@ -2585,7 +2592,7 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return { proofs: [], timings: undefined, tasksAhead: undefined };
+  return { proofs: [], timings: undefined, tasksAhead: undefined, othersWaitedMs: undefined };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
@@ -2598,6 +2605,9 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
     }
     if (message.tasksAhead !== undefined) {
       writer.uint32(24).uint32(message.tasksAhead);
+    }
+    if (message.othersWaitedMs !== undefined) {
+      writer.uint32(32).uint32(message.othersWaitedMs);
     }
     return writer;
   },
@@ -2637,6 +2647,14 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
             }
 
             message.tasksAhead = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.othersWaitedMs = reader.uint32();
             continue;
           }
         }
