@@ -77,6 +77,29 @@ it('a job refuses a row number as an index if a member is elsewhere, and says wh
   await rowsJob({ paths, input: { salt: rowRef('#') } }, rowsOf(1, 3, 4));
 });
 
+it('a job checks row numbers whatever the first rows hold', async () => {
+  await create('later', 2, 3, 4, 5);
+  await create('equal', 7, 3, 2);
+  const ids = (length: number, from: number) => Array.from({ length }, (_, i) => from + i);
+  for (const [tree, rows, message] of [
+    ['later', rowsOf(1, 2, 3, 4), /row 1 .* at index 0 /],
+    ['later', rowsOf(...ids(3_000, 100), 5), /row 3000 .* at index 3 /],
+    ['later', [{ note: 'total' }, ...rowsOf(2, 3)], /row 1 .* at index 0 /],
+    // Both orders of the first row's values give its leaf.
+    ['equal', rowsOf(7, 2, 3), /row 2 .* at index 1 /],
+  ] as const) {
+    await assert.rejects(rowsJob(byNumber(tree), [...rows]), { code: 'invalid_input', message });
+  }
+  assert.ok(await rowsJob(byNumber('equal'), rowsOf(7, 3, 2)));
+});
+
+it('a job refuses a row that is no member if its number is the index of a member', async () => {
+  await create('others', 0, 2, 3);
+  await assert.rejects(rowsJob(byNumber('others'), rowsOf(1, 2, 9)), /row 2 .* is not in the tree/);
+  assert.ok(await rowsJob(byNumber('others'), rowsOf(1, 2, 3, 9)));
+  assert.ok(await rowsJob(byNumber('others'), [...rowsOf(1, 2), { id: 3, amount: 7 }]));
+});
+
 it('row numbers are indices in a file with a row for each position, and in the start of such a file', async () => {
   await create('whole', 1, 0, 3, 4);
   for (const ids of [[1, 2, 3, 4], [1, 2, 3], [1]]) await rowsJob(byNumber('whole'), rowsOf(...ids));

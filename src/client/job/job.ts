@@ -170,7 +170,8 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
  * rows between runs, if the other rows and the number of rows stay the same.
  *
  * If the template takes a leaf's index from `rowRef('#')`, the job first compares the rows with the tree's leaves, and rejects
- * with `invalid_input` if a member is at another index, as after a sync that keeps positions.
+ * with `invalid_input` if a member is at another index, as after a sync that keeps positions, or if a row's index holds
+ * another member.
  *
  * A path with `tree_tag` uses the version that the tag has when the job starts. If the tag moves, a resumed job keeps that
  * version and warns.
