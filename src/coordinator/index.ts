@@ -372,6 +372,7 @@ class CoordinatorNode implements Coordinator {
       leases,
       fleet,
       speeds: leader.speeds,
+      scheduler,
       suspender: leader.suspender,
       progress: leader.progress,
       metrics: this.#metrics,

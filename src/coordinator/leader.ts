@@ -464,7 +464,8 @@ export class Leader {
         // The leases of one entry form one assignment.
         const isLastLease = event === entry.at(-1);
         if (!isLastLease) break;
-        this.speeds.leased(event.lease, now(), entry.filter(({ kind }) => kind === 'assigned').length);
+        const leases = entry.filter(({ kind }) => kind === 'assigned').length;
+        this.speeds.leased(event.lease, this.#taskOf(event.lease).spec.circuitDigest, leases, now());
         this.deliveries.send(event.lease);
         break;
       }
@@ -593,7 +594,7 @@ export class Leader {
     };
   }
 
-  /** Returns a task whose lease the current log entry has ended. */
+  /** Returns a task whose lease the current log entry has granted or ended. */
   #taskOf({ taskId }: LeaseRef): LiveTask {
     return this.#options.replica.state.tasks.get(taskId) as LiveTask;
   }

@@ -106,7 +106,7 @@ describe('WorkerSpeeds', () => {
 
   test('WorkerSpeeds records the time per proof when the last task of a chunk completes', () => {
     const speeds = new WorkerSpeeds();
-    speeds.leased(lease(5), 1_000);
+    speeds.leased(lease(5), 'c', 2, 1_000);
     speeds.completed(lease(5), 'c', false, 950, 1_900);
     assert.equal(speeds.of('w1', 'c'), undefined);
     speeds.completed(lease(5), 'c', true, 1_050, 2_000);
@@ -120,7 +120,7 @@ describe('WorkerSpeeds', () => {
 
   test("WorkerSpeeds excludes a worker's preparation time from the time per proof, even if the start report arrives late", () => {
     const speeds = new WorkerSpeeds();
-    speeds.leased(lease(5), 1_000);
+    speeds.leased(lease(5), 'c', 2, 1_000);
     speeds.started(lease(5), 9_200);
     speeds.completed(lease(5), 'c', false, 8_500, 9_500);
     speeds.started(lease(5), 9_900);
@@ -132,7 +132,7 @@ describe('WorkerSpeeds', () => {
     let isBehind = true;
     const speeds = new WorkerSpeeds(() => isBehind);
     const measure = (ms: number) => {
-      speeds.leased(lease(5), 0);
+      speeds.leased(lease(5), 'c', 1, 0);
       speeds.completed(lease(5), 'c', true, ms, ms);
       return speeds.of('w1', 'c');
     };
@@ -152,7 +152,7 @@ describe('WorkerSpeeds', () => {
 
   test('WorkerSpeeds divides the duration of an assignment among its tasks, without the preparation time', () => {
     const speeds = new WorkerSpeeds();
-    speeds.leased(lease(5), 1_000);
+    speeds.leased(lease(5), 'c', 3, 1_000);
     speeds.started(lease(5), 9_200);
     assert.deepEqual(
       [9_500, 9_500, 9_800].map((nowMs) => speeds.meter(lease(5), nowMs)),

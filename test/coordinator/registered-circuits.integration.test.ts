@@ -348,14 +348,15 @@ describe('scheduling by cost', () => {
       const worker = await addWorker(fixture, 'a');
       await worker.client.assignment();
       const [next] = [overstated.submit(), honest.submit({ owner: 'bob' }), honest.submit({ owner: 'bob' })];
-      await sleep(20);
+      // A worker's first proof of a circuit pays a third of its time, and leaves the rest to its owner's next task.
+      await sleep(60);
       await worker.prove();
       await fixture.until(() => row.status === 'completed');
       const { provingMs = 0 } = row;
       assert.ok(provingMs >= 10 && provingMs < 1e9, `${provingMs} ms`);
       // Bob's first task now takes longer than Alice's did, so the turn passes back to Alice.
       await worker.client.assignment(1);
-      await sleep(provingMs + 20);
+      await sleep(3 * (provingMs + 20));
       await worker.prove();
       assert.equal((await worker.next()).lease.taskId, next.id);
     },

@@ -77,6 +77,8 @@ export class FakeCoordinator {
   readonly reportSizes: number[] = [];
   /** The timings in each completion report. */
   readonly reportTimings: unknown[] = [];
+  /** `tasks_ahead` and `others_waited_ms` of each report. */
+  readonly reportShares: unknown[] = [];
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
@@ -250,6 +252,7 @@ export class FakeCoordinator {
       if (isCompletion) {
         this.reportSizes.push(report.value.proofs.length);
         this.reportTimings.push(report.value.timings);
+        this.reportShares.push([report.value.tasksAhead, report.value.othersWaitedMs]);
       }
       const faults = isCompletion
         ? report.value.proofs.map((proof) => this.#record('reportCompletion', proof, call.metadata))

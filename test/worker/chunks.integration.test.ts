@@ -15,6 +15,7 @@ import {
   type FakeProver,
   fakeProver,
   fakeStatement,
+  gate,
   itemFor,
   type StartOverrides,
 } from '../support/worker-fixtures.ts';
@@ -99,6 +100,54 @@ describe('chunks', () => {
       leader.assign(chunkOf(proofs).assignment);
       await leader.until(() => leader.completions.length === proofs, 'all proofs are reported');
       assert.deepEqual(leader.reportSizes, reportSizes);
+      assert.deepEqual(leader.reportShares[0], [proofs - reportSizes[0], 0]);
+    });
+  }
+
+  it('slow proofs that end together share a report, which counts the work on later tasks', async () => {
+    const clock = new FakeClock();
+    const { leader, prover, allow } = await setUp({ clock });
+    // The prover starts six of the eight tasks at once.
+    const { proveMerkleBatch } = prover;
+    prover.proveMerkleBatch = (artifacts, batch, options) => {
+      for (let position = 0; position < 6; position++) options?.onItemStart?.(position);
+      return proveMerkleBatch(artifacts, batch, options);
+    };
+    leader.assign(chunkOf(8).assignment);
+    await leader.until(() => prover.active > 0, 'proving has started');
+    await clock.advance(900);
+    for (const leafIndex of [2, 1, 0]) allow(leafIndex);
+    await leader.until(() => leader.completions.length === 3, 'three proofs are reported');
+    assert.deepEqual([leader.reportSizes, leader.reportShares], [[3], [[3, 0]]]);
+    for (const leafIndex of [3, 4, 5, 6, 7]) allow(leafIndex);
+  });
+
+  for (const [whose, ownerTag, waitedMs] of [
+    ['its owner', 'alice', 300],
+    ['no other owner', 'bob', 0],
+  ] as const) {
+    it(`a report counts, once, how long the chunks of ${whose} have waited for a thread`, async () => {
+      const clock = new FakeClock();
+      const { leader, prover, allow } = await setUp({ clock });
+      leader.assign({ ...chunkOf(2).assignment, ownerTag: 'alice' });
+      await leader.until(() => prover.active > 0, 'proving has started');
+      const { proveMerkleBatch } = prover;
+      const thread = gate();
+      let isWaiting = false;
+      prover.proveMerkleBatch = async function* (artifacts, batch, options) {
+        isWaiting = true;
+        await thread.wait(options);
+        yield* proveMerkleBatch(artifacts, batch, options);
+      };
+      leader.assign({ ...chunkOf(2).assignment, ownerTag });
+      await leader.until(() => isWaiting, 'the second chunk waits');
+      for (const leafIndex of [0, 1]) {
+        await clock.advance(300);
+        allow(leafIndex);
+        await leader.until(() => leader.completions.length > leafIndex, 'the proof is reported');
+      }
+      assert.deepEqual(leader.reportShares, Array(2).fill([0, waitedMs]));
+      thread.open();
     });
   }
 

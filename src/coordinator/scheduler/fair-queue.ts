@@ -61,6 +61,11 @@ export class FairQueue {
     return Math.min(this.#virtualMs, this.#turns.first?.tag ?? this.#virtualMs);
   }
 
+  /** Returns whether an owner may have ready tasks. */
+  isBacklogged(owner: string): boolean {
+    return this.#accounts.get(owner)?.isBacklogged === true;
+  }
+
   /** Returns the first `count` owners in the order of their turns. */
   next(count: number): Account[] {
     return this.#turns.lowest(count);

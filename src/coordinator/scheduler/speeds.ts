@@ -18,6 +18,14 @@ const CIRCUITS_MAX = 4_096;
 /** Weight of the latest assignment in a circuit's average time per proof. */
 const SMOOTHING = 0.2;
 
+/**
+ * The largest part of a report's time that counts as warming up, and the most that can wait for an owner's next proofs. A
+ * worker's first proof of a small circuit takes three to ten times as long as one in a later chunk.
+ */
+const WARM_UP = { share: 2 / 3, msMax: 500 };
+/** Number of owners for which that time is kept. */
+const OWNERS_MAX = 4_096;
+
 type Assignment = Pick<LeaseRef, 'epoch'>;
 
 interface Timing {
@@ -26,7 +34,9 @@ interface Timing {
   meteredMs: number;
   /** Number of tasks that have not had their time from `meter`. */
   unmeteredTasks: number;
-  /** Time that `borrow` has moved to this assignment, less the time that it has moved away. */
+  /** Whether the assignment has one task, of a circuit for which the worker's speed was unknown. */
+  readonly isFirstProof: boolean;
+  /** Time that `borrow` and `shareWarmUp` have moved to this assignment, less the time that they have moved away. */
   borrowedMs: number;
   completed: number;
 }
@@ -49,6 +59,8 @@ export class WorkerSpeeds {
   readonly #speeds = new Map<string, Map<string, Speed>>();
   /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
   readonly #circuitMs = new FairCache<number>({ max: CIRCUITS_MAX });
+  /** The warm-up time that each owner's next proofs will take. */
+  readonly #warmUpMs = new LRUCache<string, number>({ max: OWNERS_MAX });
 
   readonly #isLeaderBehind: () => boolean;
 
@@ -62,11 +74,13 @@ export class WorkerSpeeds {
   }
 
   /** Starts timing an assignment of `tasks` tasks. */
-  leased({ epoch }: LeaseRef, nowMs: number, tasks = 1): void {
+  leased({ workerId, epoch }: LeaseRef, circuitDigest: string, tasks: number, nowMs: number): void {
+    const isFirstProof = tasks === 1 && this.of(workerId, circuitDigest) === undefined;
     this.#running.set(epoch, {
       startedMs: nowMs,
       meteredMs: nowMs,
       unmeteredTasks: tasks,
+      isFirstProof,
       borrowedMs: 0,
       completed: 0,
     });
@@ -112,6 +126,22 @@ export class WorkerSpeeds {
       work.borrowedMs += movedMs;
       wantedMs -= movedMs;
     }
+  }
+
+  /**
+   * Passes the time of warming up to the owner's next proofs, which gain from it. Call this before `meter` for each report
+   * of proofs. `loadMs` is the time for which they waited for the key. Unless `hasMoreTasks`, the report keeps its time.
+   */
+  shareWarmUp(lease: Assignment, owner: string, loadMs: number, hasMoreTasks: () => boolean, nowMs: number): void {
+    const work = this.#running.get(lease.epoch);
+    if (work === undefined || work.unmeteredTasks <= 0) return;
+    const shareMs = Math.round(WARM_UP.share * this.unmeteredMs(lease, nowMs));
+    const ownMs = work.isFirstProof ? shareMs : Math.min(shareMs, loadMs);
+    const waitingMs = this.#warmUpMs.get(owner) ?? 0;
+    const passedMs = work.isFirstProof ? waitingMs + ownMs : ownMs;
+    const leftMs = passedMs > 0 && hasMoreTasks() ? Math.min(WARM_UP.msMax, passedMs) : 0;
+    work.borrowedMs += waitingMs - leftMs;
+    this.#warmUpMs.set(owner, leftMs);
   }
 
   /** Returns the time of the task's assignment that `meter` has not attributed, or 0 if that is unknown. */

@@ -30,7 +30,7 @@ import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { ProgressMonitor } from '../progress.ts';
 import type { Decision, Replica } from '../replica.ts';
-import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
+import type { Fleet, LeaseTable, Scheduler, WorkerSpeeds } from '../scheduler/index.ts';
 import {
   assignmentsOf,
   hasExternalProver,
@@ -58,6 +58,7 @@ export interface ReportsOptions {
   readonly leases: LeaseTable;
   readonly fleet: Fleet;
   readonly speeds: WorkerSpeeds;
+  readonly scheduler: Pick<Scheduler, 'fair'>;
   readonly suspender: CircuitSuspender;
   readonly progress: Pick<ProgressMonitor, 'recordStep'>;
   readonly metrics: CoordinatorMetrics;
@@ -130,7 +131,7 @@ export class Reports {
       else if (task === undefined) check = this.#requireCompleted(lease);
       else if (this.#verifying.has(task)) check = this.#awaitEarlierReport(task);
       else {
-        if (newTasks.length === 0) this.#borrowTime(lease, task, request);
+        if (newTasks.length === 0) this.#moveSharedTime(lease, task, request);
         newTasks.push(task);
         check = this.#verify(lease, task, proof, proofs.length - position, tasksAhead);
       }
@@ -158,23 +159,27 @@ export class Reports {
   }
 
   /**
-   * Charges a report's assignment for the threads that it has used while the worker's other assignments waited for them.
-   * Only time that the leader has measured moves, and only between tasks of one owner and circuit.
+   * Moves time between a report's assignment and the owner's other ones, before it is divided among the proofs. Only time
+   * that the leader has measured moves. See "Costs" in docs/design/coordinator.md.
    */
-  #borrowTime(lease: LeaseRef, { spec }: LiveTask, request: ReportCompletionRequest): void {
-    const { replica, speeds, now } = this.#options;
+  #moveSharedTime(lease: LeaseRef, { spec }: LiveTask, request: ReportCompletionRequest): void {
+    const { replica, speeds, scheduler, now } = this.#options;
     const { proofs, timings, tasksAhead = 0, othersWaitedMs = 0 } = request;
-    if (timings === undefined || othersWaitedMs === 0) return;
-    const workMs = (proofs.length + tasksAhead) * (timings.witness + timings.proof + timings.verification);
-    const excessMs = workMs - speeds.unmeteredMs(lease, now());
-    const lenders = assignmentsOf(replica.state, lease.workerId).filter(
-      (other) =>
-        other.epoch !== lease.epoch &&
-        other.spec.owner === spec.owner &&
-        other.spec.circuitDigest === spec.circuitDigest,
-    );
-    // A worker starts its assignments in order, so those that waited are the newest.
-    speeds.borrow(lease, lenders.reverse(), Math.min(excessMs, othersWaitedMs), now());
+    const others = () =>
+      assignmentsOf(replica.state, lease.workerId).filter(
+        (other) =>
+          other.epoch !== lease.epoch &&
+          other.spec.owner === spec.owner &&
+          other.spec.circuitDigest === spec.circuitDigest,
+      );
+    if (timings !== undefined && othersWaitedMs > 0) {
+      const workMs = (proofs.length + tasksAhead) * (timings.witness + timings.proof + timings.verification);
+      const excessMs = workMs - speeds.unmeteredMs(lease, now());
+      // A worker starts its assignments in order, so those that waited are the newest.
+      speeds.borrow(lease, others().reverse(), Math.min(excessMs, othersWaitedMs), now());
+    }
+    const hasMoreTasks = () => scheduler.fair.isBacklogged(spec.owner) || others().some(({ tasks }) => tasks > 1);
+    speeds.shareWarmUp(lease, spec.owner, proofs.length * (timings?.load ?? 0), hasMoreTasks, now());
   }
 
   /** Gives a repeated proof the outcome of the task's report that is still in progress. */

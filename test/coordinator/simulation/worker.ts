@@ -18,6 +18,7 @@ import {
 } from '../../../src/common/rpc/index.ts';
 import type { WorkerLimits } from '../../../src/coordinator/state/index.ts';
 import type { ScheduledVersion } from '../../../src/store/index.ts';
+import type { ReportTimes } from '../../../src/worker/link/connection.ts';
 import { LIMITS } from '../../../src/worker/options.ts';
 import { NOTICE_DELAY_MS } from '../../../src/worker/tasks/task-runner.ts';
 import type { Timer, VirtualClock } from './clock.ts';
@@ -162,11 +163,24 @@ export class SimulatedWorker {
 
   /** Ends every assignment now, with one report for all its proofs. */
   finishChunks(): void {
+    for (const { attempts } of [...this.#runs]) this.reportProofs(attempts.map(({ task }) => task));
+  }
+
+  /** Ends tasks of one assignment now, with one report of their proofs. */
+  reportProofs(tasks: readonly SimulatedTask[], times: ReportTimes = {}): void {
     this.update(() => {
-      for (const { attempts } of this.#runs) {
-        this.#send('completion', { proofs: attempts.map(({ lease }) => ({ lease, ...PROOF })) });
-        for (const attempt of [...attempts]) this.#discard(attempt, 'proof');
-      }
+      const attempts = [...this.#held.values()].filter(({ task }) => tasks.includes(task));
+      this.#send('completion', { proofs: attempts.map(({ lease }) => ({ lease, ...PROOF })), ...times });
+      for (const attempt of attempts) this.#discard(attempt, 'proof');
+    });
+  }
+
+  /** Ends a task now, with a failure. */
+  reportFailure(task: SimulatedTask, code: ErrorCode): void {
+    const attempt = [...this.#held.values()].find((held) => held.task === task) as Attempt;
+    this.update(() => {
+      this.#send('failure', { lease: attempt.lease, code });
+      this.#discard(attempt, code);
     });
   }
 

@@ -175,7 +175,6 @@ export class BatchRun {
     const byLoops = Math.ceil((this.#items.pending.length + this.#itemsProving) / this.#loops);
     const slice = this.#items.pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));
     this.#itemsProving += slice.length;
-    for (const { position } of slice) this.#onItemStart?.(position);
     await loop.key.precomputeIfDue(this.#items.signal);
     if (isSplit) await this.#proveSplit(slice[0] as SliceItem, loop);
     else await this.#prove(slice, loop);
@@ -188,6 +187,7 @@ export class BatchRun {
     const { signal } = this.#items;
     const proof = new SplitProof(this.#context, loop.reservation, { signal, timeoutMs: PROVE_TIMEOUT_MS });
     loop.isNew = true;
+    this.#onItemStart?.(position);
     try {
       const result = await proof.run({ circuit: this.#circuit, input }, Promise.resolve(loop.key.circuit));
       this.#items.finish({ position, result });
@@ -231,11 +231,14 @@ export class BatchRun {
     const circuit = { ...this.#circuit, prepared: key.circuit };
     loop.isNew = true;
     space.isDirty = true;
+    const onStart = (): void => {
+      for (const { position } of items) this.#onItemStart?.(position);
+    };
     // A thread continues in `proveSlice` in src/prover/backends/wasm/slice.ts.
     const outcomes = await runUntilReleased(
       this.#context.threads,
       { kind: 'prove-slice', circuit, memory: space.memory, stateAt: space.area.at, isNew, items },
-      { signal: this.#items.signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, job },
+      { signal: this.#items.signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, job, onStart },
     );
     loop.isNew = false;
     return outcomes;
