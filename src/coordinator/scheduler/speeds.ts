@@ -18,10 +18,26 @@ const CIRCUITS_MAX = 4_096;
 /** Weight of the latest assignment in a circuit's average time per proof. */
 const SMOOTHING = 0.2;
 
+/**
+ * The largest part of a report's time that counts as warming up, and the most that can wait for an owner's next proofs. A
+ * worker's first proof of a small circuit takes three to ten times as long as one in a later chunk.
+ */
+const WARM_UP = { share: 2 / 3, msMax: 500 };
+/** Number of owners for which that time is kept. */
+const OWNERS_MAX = 4_096;
+
+type Assignment = Pick<LeaseRef, 'epoch'>;
+
 interface Timing {
   startedMs: number;
   /** Time up to which `meter` has attributed the assignment's duration to its tasks. */
   meteredMs: number;
+  /** Number of tasks that have not had their time from `meter`. */
+  unmeteredTasks: number;
+  /** Whether the assignment has one task, of a circuit for which the worker's speed was unknown. */
+  readonly isFirstProof: boolean;
+  /** Time that `borrow` and `shareWarmUp` have moved to this assignment, less the time that they have moved away. */
+  borrowedMs: number;
   completed: number;
 }
 
@@ -43,6 +59,8 @@ export class WorkerSpeeds {
   readonly #speeds = new Map<string, Map<string, Speed>>();
   /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
   readonly #circuitMs = new FairCache<number>({ max: CIRCUITS_MAX });
+  /** The warm-up time that each owner's next proofs will take. */
+  readonly #warmUpMs = new LRUCache<string, number>({ max: OWNERS_MAX });
 
   readonly #isLeaderBehind: () => boolean;
 
@@ -55,9 +73,17 @@ export class WorkerSpeeds {
     this.#isLeaderBehind = isLeaderBehind;
   }
 
-  /** Starts timing an assignment. */
-  leased({ epoch }: LeaseRef, nowMs: number): void {
-    this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, completed: 0 });
+  /** Starts timing an assignment of `tasks` tasks. */
+  leased({ workerId, epoch }: LeaseRef, circuitDigest: string, tasks: number, nowMs: number): void {
+    const isFirstProof = tasks === 1 && this.of(workerId, circuitDigest) === undefined;
+    this.#running.set(epoch, {
+      startedMs: nowMs,
+      meteredMs: nowMs,
+      unmeteredTasks: tasks,
+      isFirstProof,
+      borrowedMs: 0,
+      completed: 0,
+    });
   }
 
   /** Corrects the start time of an assignment when the worker's start report arrives. */
@@ -69,22 +95,60 @@ export class WorkerSpeeds {
   }
 
   /**
-   * Returns the proving time of a task that ends now: the whole milliseconds since its assignment started, or since the
-   * previous task of the assignment ended. If further tasks end with it, `sharers` counts them and the task, and each gets
-   * an equal share. Returns undefined for a lease that a previous leader granted.
+   * Returns the proving time of a task that ends now: an equal share, in whole milliseconds, of the assignment's time that
+   * no task has had yet. `sharers` counts the tasks on which that time was spent, including this one. It is limited to the
+   * tasks that remain, so the last one takes the rest, and the total does not depend on it. Returns undefined for a lease
+   * that a previous leader granted.
    */
   meter(lease: LeaseRef, nowMs: number, sharers = 1): number | undefined {
     const work = this.#running.get(lease.epoch);
     if (work === undefined) return undefined;
-    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / sharers);
+    const shares = Math.max(1, Math.min(sharers, work.unmeteredTasks));
+    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / shares);
+    work.unmeteredTasks -= 1;
     work.meteredMs = Math.max(work.startedMs, work.meteredMs) + provingMs;
     return provingMs;
   }
 
-  /** Returns the time that `meter` would attribute to the task now, or 0 if that is unknown. */
-  unmeteredMs({ epoch }: LeaseRef, nowMs: number): number {
+  /**
+   * Moves up to `ms` of the lenders' unmetered time to an assignment that has used their threads, from the first lender on.
+   * All must be assignments of one owner.
+   */
+  borrow({ epoch }: Assignment, lenders: readonly Assignment[], ms: number, nowMs: number): void {
     const work = this.#running.get(epoch);
-    return work === undefined ? 0 : Math.max(0, Math.round(nowMs - Math.max(work.startedMs, work.meteredMs)));
+    if (work === undefined || work.unmeteredTasks <= 0) return;
+    let wantedMs = Math.max(0, Math.round(ms));
+    for (const lender of lenders) {
+      const other = this.#running.get(lender.epoch);
+      if (other === undefined || other.unmeteredTasks <= 0) continue;
+      const movedMs = Math.min(wantedMs, this.unmeteredMs(lender, nowMs));
+      other.borrowedMs -= movedMs;
+      work.borrowedMs += movedMs;
+      wantedMs -= movedMs;
+    }
+  }
+
+  /**
+   * Passes the time of warming up to the owner's next proofs, which gain from it. Call this before `meter` for each report
+   * of proofs. `loadMs` is the time for which they waited for the key. Unless `hasMoreTasks`, the report keeps its time.
+   */
+  shareWarmUp(lease: Assignment, owner: string, loadMs: number, hasMoreTasks: () => boolean, nowMs: number): void {
+    const work = this.#running.get(lease.epoch);
+    if (work === undefined || work.unmeteredTasks <= 0) return;
+    const shareMs = Math.round(WARM_UP.share * this.unmeteredMs(lease, nowMs));
+    const ownMs = work.isFirstProof ? shareMs : Math.min(shareMs, loadMs);
+    const waitingMs = this.#warmUpMs.get(owner) ?? 0;
+    const passedMs = work.isFirstProof ? waitingMs + ownMs : ownMs;
+    const leftMs = passedMs > 0 && hasMoreTasks() ? Math.min(WARM_UP.msMax, passedMs) : 0;
+    work.borrowedMs += waitingMs - leftMs;
+    this.#warmUpMs.set(owner, leftMs);
+  }
+
+  /** Returns the time of the task's assignment that `meter` has not attributed, or 0 if that is unknown. */
+  unmeteredMs({ epoch }: Assignment, nowMs: number): number {
+    const work = this.#running.get(epoch);
+    if (work === undefined) return 0;
+    return Math.max(0, Math.round(nowMs + work.borrowedMs - Math.max(work.startedMs, work.meteredMs)));
   }
 
   /**
@@ -113,7 +177,7 @@ export class WorkerSpeeds {
     const knownMs = isBehind ? this.of(workerId, circuitDigest) : undefined;
     if (isBehind && knownMs === undefined && work.completed === 1) return;
     // The wait for verification is not the worker's time. It would shrink the chunks just when the leader is behind.
-    const endedMs = work.meteredMs > work.startedMs ? work.meteredMs : nowMs;
+    const endedMs = work.meteredMs > work.startedMs ? work.meteredMs - work.borrowedMs : nowMs;
     const msPerProof = Math.min(elapsedMs, knownMs ?? elapsedMs, (endedMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);

@@ -10,7 +10,12 @@
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
 import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
-import { RemoteError, type ReportFailureRequest, type TaskProof } from '../../common/rpc/index.ts';
+import {
+  RemoteError,
+  type ReportCompletionRequest,
+  type ReportFailureRequest,
+  type TaskProof,
+} from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import type { PackedClaim } from '../../prover/internal.ts';
 import {
@@ -20,14 +25,14 @@ import {
   isDefiniteClaim,
   kindOf,
   type StagesMs,
-  type WorkerTimings,
 } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { ProgressMonitor } from '../progress.ts';
 import type { Decision, Replica } from '../replica.ts';
-import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
+import type { Fleet, LeaseTable, Scheduler, WorkerSpeeds } from '../scheduler/index.ts';
 import {
+  assignmentsOf,
   hasExternalProver,
   isLastAttempt,
   isSameRequest,
@@ -53,6 +58,7 @@ export interface ReportsOptions {
   readonly leases: LeaseTable;
   readonly fleet: Fleet;
   readonly speeds: WorkerSpeeds;
+  readonly scheduler: Pick<Scheduler, 'fair'>;
   readonly suspender: CircuitSuspender;
   readonly progress: Pick<ProgressMonitor, 'recordStep'>;
   readonly metrics: CoordinatorMetrics;
@@ -109,7 +115,8 @@ export class Reports {
    * Handles the proofs of different tasks of one assignment, and commits the valid ones together. A rejected proof does
    * not affect the others.
    */
-  complete(proofs: readonly TaskProof[], keyHash: string, timings?: WorkerTimings): Promise<Rejections> {
+  complete(request: ReportCompletionRequest, keyHash: string): Promise<Rejections> {
+    const { proofs, timings, tasksAhead = 0 } = request;
     const { replica, now } = this.#options;
     const receivedAtMs = replica.nowMs;
     const verifyingSinceMs = now();
@@ -124,8 +131,9 @@ export class Reports {
       else if (task === undefined) check = this.#requireCompleted(lease);
       else if (this.#verifying.has(task)) check = this.#awaitEarlierReport(task);
       else {
+        if (newTasks.length === 0) this.#moveSharedTime(lease, task, request);
         newTasks.push(task);
-        check = this.#verify(lease, task, proof, proofs.length - position);
+        check = this.#verify(lease, task, proof, proofs.length - position, tasksAhead);
       }
       const recordRejection = (error: unknown): undefined => {
         rejections.set(lease.taskId, error);
@@ -148,6 +156,30 @@ export class Reports {
     });
     for (const task of newTasks) this.#verifying.set(task, done);
     return done;
+  }
+
+  /**
+   * Moves time between a report's assignment and the owner's other ones, before it is divided among the proofs. Only time
+   * that the leader has measured moves. See "Costs" in docs/design/coordinator.md.
+   */
+  #moveSharedTime(lease: LeaseRef, { spec }: LiveTask, request: ReportCompletionRequest): void {
+    const { replica, speeds, scheduler, now } = this.#options;
+    const { proofs, timings, tasksAhead = 0, othersWaitedMs = 0 } = request;
+    const others = () =>
+      assignmentsOf(replica.state, lease.workerId).filter(
+        (other) =>
+          other.epoch !== lease.epoch &&
+          other.spec.owner === spec.owner &&
+          other.spec.circuitDigest === spec.circuitDigest,
+      );
+    if (timings !== undefined && othersWaitedMs > 0) {
+      const workMs = (proofs.length + tasksAhead) * (timings.witness + timings.proof + timings.verification);
+      const excessMs = workMs - speeds.unmeteredMs(lease, now());
+      // A worker starts its assignments in order, so those that waited are the newest.
+      speeds.borrow(lease, others().reverse(), Math.min(excessMs, othersWaitedMs), now());
+    }
+    const hasMoreTasks = () => scheduler.fair.isBacklogged(spec.owner) || others().some(({ tasks }) => tasks > 1);
+    speeds.shareWarmUp(lease, spec.owner, proofs.length * (timings?.load ?? 0), hasMoreTasks, now());
   }
 
   /** Gives a repeated proof the outcome of the task's report that is still in progress. */
@@ -290,16 +322,22 @@ export class Reports {
 
   /**
    * Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits.
-   * `remaining` counts this proof and those after it in the report.
+   * `remaining` counts this proof and those after it in the report. They share their time with `tasksAhead` later tasks.
    */
-  #verify(lease: LeaseRef, task: LiveTask, request: TaskProof, remaining: number): Promise<VerifiedProof> {
+  #verify(
+    lease: LeaseRef,
+    task: LiveTask,
+    request: TaskProof,
+    remaining: number,
+    tasksAhead: number,
+  ): Promise<VerifiedProof> {
     const { replica, validator, leases, speeds, now } = this.#options;
     const nowMs = now();
     leases.renew(lease, nowMs);
     // Measure the time before verification, which is not the worker's work.
     // A repeated report keeps its first measurement, and a lease that this leader has not timed gets an estimate.
     let measuredMs = this.#provingMs.get(task);
-    measuredMs ??= speeds.meter(lease, nowMs, remaining);
+    measuredMs ??= speeds.meter(lease, nowMs, remaining + tasksAhead);
     const provingMs = measuredMs ?? this.#estimateMs(task);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals, backend } = request;

@@ -331,7 +331,21 @@ export interface StartTaskRequest {
  */
 export interface ReportCompletionRequest {
   proofs: TaskProof[];
-  timings?: ProofTimings | undefined;
+  timings?:
+    | ProofTimings
+    | undefined;
+  /**
+   * The work that the worker has already done on the assignment's unreported tasks, as a number of whole tasks. The leader
+   * leaves them their share of the time so far. It does not change the total time of the assignment.
+   */
+  tasksAhead?:
+    | number
+    | undefined;
+  /**
+   * The time for which the worker's other assignments of the same owner and circuit have waited for a thread, and which no
+   * earlier report has counted. If these proofs took more time than their own slot had, the leader takes it from those slots.
+   */
+  othersWaitedMs?: number | undefined;
 }
 
 /**
@@ -2578,7 +2592,7 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return { proofs: [], timings: undefined };
+  return { proofs: [], timings: undefined, tasksAhead: undefined, othersWaitedMs: undefined };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
@@ -2588,6 +2602,12 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
     }
     if (message.timings !== undefined) {
       ProofTimings.encode(message.timings, writer.uint32(18).fork()).join();
+    }
+    if (message.tasksAhead !== undefined) {
+      writer.uint32(24).uint32(message.tasksAhead);
+    }
+    if (message.othersWaitedMs !== undefined) {
+      writer.uint32(32).uint32(message.othersWaitedMs);
     }
     return writer;
   },
@@ -2619,6 +2639,22 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
             }
 
             message.timings = ProofTimings.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.tasksAhead = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.othersWaitedMs = reader.uint32();
             continue;
           }
         }
