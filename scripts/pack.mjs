@@ -4,7 +4,17 @@
  * Each package is a subset of an up-to-date `dist/`, plus its files in `packages/`. See docs/design/build.md.
  */
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { build, transformSync } from 'esbuild';
@@ -206,6 +216,16 @@ export async function importOriginal() {
   );
 }
 
+/** Corrects the templates of Solidity verifiers, which some libraries render without calling snarkjs. */
+async function correctTemplates(directory) {
+  const { withExternalVerify } = await import('../dist/src/common/core/solidity.js');
+  const notice = '<%# Modified by zkraft in January 2027: verifyProof is external. -%>\n';
+  for (const name of readdirSync(directory)) {
+    const path = join(directory, name);
+    writeFileSync(path, notice + withExternalVerify(readFileSync(path, 'utf8')));
+  }
+}
+
 async function assemble(name, stage) {
   const { subpaths, main, modules = [], vendored = [], omitsComments, copies, manifest } = PACKAGES[name];
   const exports = Object.fromEntries(
@@ -243,6 +263,7 @@ async function assemble(name, stage) {
   for (const [path, source] of Object.entries({ ...copies, '.': `packages/${name}` })) {
     cpSync(join(ROOT, source), join(stage, path), { recursive: true });
   }
+  if (hasSnarkjs) await correctTemplates(join(stage, 'templates'));
 
   // `main`, `types` and `typesVersions` are for tools that ignore `exports`.
   const legacyTypes = Object.entries(subpaths).map(([path, of]) => [

@@ -200,7 +200,7 @@ describe('registered circuits', () => {
       '// Setup status: single-party',
     ]);
     assert.match(header[3] ?? '', /^\/\/ WARNING: For development only/);
-    assert.equal(lines.join('\n'), forDevelopmentChains(expected));
+    assert.equal(lines.join('\n'), forDevelopmentChains(expected).replace(') public view', ') external view'));
   });
 
   it('an export removes the downloads of an earlier export, and warns of other files that look like its own', async () => {

@@ -342,6 +342,7 @@ describe('output files', () => {
     ['groth16 setup circuit.r1cs pot.ptau OUT', /^zkey/],
     ['zkey contribute initial.zkey OUT -e=text', /^zkey/],
     ['zkey beacon initial.zkey OUT 0012 10', /^zkey/],
+    ['zkey export solidityverifier circuit.zkey OUT', /function verifyProof\(.*\) external /],
   ] as const) {
     it(`the drop-in's command ${args} follows the rule`, async () => {
       const root = newDirectory();

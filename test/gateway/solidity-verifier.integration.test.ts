@@ -4,6 +4,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
 import solc from 'solc';
+import { encodeFunctionData } from 'viem';
 import { compile } from '../../examples/chain.ts';
 import { createClient } from '../../src/client/index.ts';
 import { exportCircuit } from '../../src/client/node.ts';
@@ -63,6 +64,24 @@ test('the export accepts 1 to 243 public signals, and otherwise gives the number
   await assert.rejects(solidityVerifier(keyWith(244)), { code, message: /244 public signals.* 243 .*24,576.*hash/ });
 });
 
+test('a derived contract can call verifyProof only as an external function, whose result it then sees', async () => {
+  const verifier = await solidityVerifier(keyWith(1));
+  const gate = (callee: string) => `${verifier}
+    contract Gate is Groth16Verifier {
+      function check(uint[2] calldata a, uint[2][2] calldata b, uint[2] calldata c, uint[1] calldata s) external view {
+        require(${callee}(a, b, c, s), "invalid proof");
+      }
+    }`;
+  assert.throws(() => compile(gate('verifyProof'), 'Gate'), /Undeclared identifier/);
+  const { abi } = compile(gate('this.verifyProof'), 'Gate');
+  const { address: to } = await anvil.deploy(compile(gate('this.verifyProof'), 'Gate'));
+  const zeros = [0n, 0n];
+  const data = encodeFunctionData({ abi, functionName: 'check', args: [zeros, [zeros, zeros], zeros, [0n]] });
+  await assert.rejects(anvil.call({ to, data }), /invalid proof/);
+  const abiOf = (source: string) => compile(source, 'Groth16Verifier').abi;
+  assert.deepEqual(abiOf(verifier), abiOf(verifier.replace(') external view', ') public view')));
+});
+
 /** Starts a gateway whose circuit merkle-8 has this single-party key. */
 async function gatewayWith(t: TestContext, key: VerificationKey) {
   const artifacts = memoryArtifacts([8]);
@@ -93,11 +112,9 @@ test('the verifier of a development key deploys only on a development chain, unl
   assert.match(restricted.stderr, /only on the chain IDs 31337 and 1337/);
   assert.match(allowed.stderr, /Warning: .* has single-party keys/);
   assert.equal(allowed.stdout.trim(), withVersionHeader(await renderVerifier(key), circuit).trim());
-  // An export replaces either form of its own verifier.
-  writeFileSync(
-    join(out, 'Verifier.sol'),
-    await client.solidityVerifier('merkle-8', undefined, { allowSinglePartyKeys: true }),
-  );
+  // An export replaces either form of its own verifier, also with a public verifyProof.
+  const unrestricted = await client.solidityVerifier('merkle-8', undefined, { allowSinglePartyKeys: true });
+  writeFileSync(join(out, 'Verifier.sol'), unrestricted.replace(') external view', ') public view'));
   await exportCircuit(client, { circuit_id: 'merkle-8', out });
   assert.equal(readFileSync(join(out, 'Verifier.sol'), 'utf8').trim(), restricted.stdout.trim());
 

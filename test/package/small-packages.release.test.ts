@@ -116,11 +116,15 @@ it('the verifier for edge runtimes imports its kernel module, and compiles nothi
 it('the command and the files of snarkjs are where scripts and libraries look for them', async () => {
   for (const command of ['.bin/snarkjs', 'snarkjs/cli.js', 'snarkjs/build/cli.cjs']) {
     await app.node(`node_modules/${command}`, 'zkey', 'export', 'solidityverifier', 'square.zkey', 'Verifier.sol');
-    assert.match(readFileSync(app.path('Verifier.sol'), 'utf8'), /contract Groth16Verifier/);
+    assert.match(readFileSync(app.path('Verifier.sol'), 'utf8'), /function verifyProof\(.*\) external /);
     app.write('Verifier.sol', '');
   }
   const root = join(await app.node('-p', "require.resolve('snarkjs')"), '../..');
-  for (const path of ['templates/verifier_groth16.sol.ejs', 'build/snarkjs.min.js', 'COPYING']) {
+  for (const protocol of ['groth16', 'plonk', 'fflonk']) {
+    const template = readFileSync(join(root, `templates/verifier_${protocol}.sol.ejs`), 'utf8');
+    assert.match(template, /function verifyProof\(.*\) external /);
+  }
+  for (const path of ['build/snarkjs.min.js', 'COPYING']) {
     assert.ok(readFileSync(join(root, path)).equals(readFileSync(join(PACKAGE_ROOT, 'node_modules/snarkjs', path))));
   }
   assert.equal(await app.node('-p', "require('snarkjs/package.json').license"), 'MIT AND GPL-3.0');

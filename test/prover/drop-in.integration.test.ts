@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, R, withExternalVerify } from '../../src/common/index.ts';
 import { cachedCircuit } from '../../src/prover/drop-in/circuit-cache.ts';
 import dropIn, { groth16, type ZKArtifact } from '../../src/prover/drop-in/index.ts';
 import { singlePartySetup, type VerificationKey } from '../../src/prover/internal.ts';
@@ -123,6 +123,22 @@ it('verify and exportSolidityCallData agree with snarkjs on valid, invalid and m
       await snarkjs.groth16.exportSolidityCallData(candidate, signals),
     );
   }
+});
+
+it('exportSolidityVerifier differs from snarkjs only in that verifyProof is external', async () => {
+  const templateOf = (protocol: string) =>
+    readFileSync(join(PACKAGE_ROOT, `node_modules/snarkjs/templates/verifier_${protocol}.sol.ejs`), 'utf8');
+  const [file, templates] = [write('verifier.zkey', zkey), { groth16: templateOf('groth16') }];
+  const original = await zKey.exportSolidityVerifier(file, templates);
+  assert.equal(
+    await dropIn.zKey.exportSolidityVerifier(file, templates),
+    original.replace(') public view', ') external view'),
+  );
+  for (const protocol of ['plonk', 'fflonk'])
+    assert.match(withExternalVerify(templateOf(protocol)), /function verifyProof\(.*\) external /);
+  // A function that returns normally is safe to call internally.
+  const own = 'function verifyProof(uint a) public view returns (bool) { return a > 0; }';
+  assert.equal(await dropIn.zKey.exportSolidityVerifier(file, { groth16: own }), own);
 });
 
 it('every function of snarkjs exists', async () => {

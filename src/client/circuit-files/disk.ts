@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { open, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pickSetupStatus, ZkraftError } from '../../common/core/index.ts';
+import { pickSetupStatus, withExternalVerify, ZkraftError } from '../../common/core/index.ts';
 import {
   declarationOf,
   isPackedKind,
@@ -234,7 +234,9 @@ function versionFileTests(client: CircuitClient, versions: readonly Circuit[], o
       const sources = [false, true].map((allowSinglePartyKeys) =>
         downloadAll((id, version) => client.solidityVerifier(id, version, { ...options, allowSinglePartyKeys })),
       );
-      return (await Promise.all(sources)).flat().includes(readTextFile(path, LARGE_TEXT_BYTES_MAX));
+      // An export must be able to replace a verifier whose `verifyProof` is public.
+      const saved = withExternalVerify(readTextFile(path, LARGE_TEXT_BYTES_MAX));
+      return (await Promise.all(sources)).flat().some((source) => source && withExternalVerify(source) === saved);
     },
   };
 }

@@ -24,6 +24,7 @@ export * from './printable.ts';
 export * from './setup-status.ts';
 export * from './shell-word.ts';
 export type * from './snarkjs-json.ts';
+export * from './solidity.ts';
 export * from './task-status.ts';
 export * from './trace-context.ts';
 export * from './units.ts';

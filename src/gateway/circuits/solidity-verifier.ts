@@ -15,6 +15,7 @@ import {
   setupStatusOf,
   UNRECOGNIZED_PTAU,
   type VerificationKey,
+  withExternalVerify,
   ZkraftError,
 } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
@@ -37,10 +38,12 @@ async function loadTemplate(): Promise<Template> {
   return ejs.compile(await readFile(join(main, '..', '..', 'templates', 'verifier_groth16.sol.ejs'), 'utf8'));
 }
 
-/** Returns the text that `snarkjs zkey export solidityverifier` writes for this key. */
+/** Returns the text that `snarkjs zkey export solidityverifier` writes for this key, with an external `verifyProof`. */
 export async function renderVerifier(key: VerificationKey): Promise<string> {
   template ??= await loadTemplate();
-  return template(key);
+  const source = withExternalVerify(template(key));
+  invariant(/function verifyProof\(.*\) external /.test(source), 'verifyProof must be external');
+  return source;
 }
 
 /** Like `renderVerifier`, but rejects with `verifier_unavailable` if the contract could not be compiled or deployed. */

@@ -4,7 +4,7 @@
  * everything else, including help and usage errors.
  */
 
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { printable, splitLines, ZkraftError } from '../../common/core/index.ts';
@@ -163,6 +163,21 @@ const OPERATIONS: readonly Operation[] = [
     names: ['groth16 verify', 'g16v', 'verify'],
     defaults: ['verification_key.json', PUBLIC, PROOF],
     run: (key, signals, proof) => groth16.verify(readJson(key), readJson(signals), readJson(proof), logger),
+  },
+  {
+    names: ['zkey export solidityverifier', 'zkesv', 'generateverifier'],
+    defaults: [FINAL_KEY, 'verifier.sol'],
+    async run(zkey, path) {
+      const output = { path, isEarlier: startsLike(/^\/\/ SPDX-License-Identifier: GPL-3\.0\s.*snarkJS/s) };
+      await checkOutput(output);
+      const templates = ['groth16', 'plonk', 'fflonk'].map((protocol) => [
+        protocol,
+        readFileSync(join(findSnarkjs().file, `../../templates/verifier_${protocol}.sol.ejs`), 'utf8'),
+      ]);
+      const content = await zKey.exportSolidityVerifier(zkey, Object.fromEntries(templates), logger);
+      await writeOutputs({ ...output, content });
+      return true;
+    },
   },
   {
     names: ['zkey export soliditycalldata', 'zkesc', 'generatecall'],

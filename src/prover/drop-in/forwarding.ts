@@ -1,4 +1,5 @@
 /** Forwards calls to the original snarkjs, which is GPL-3.0 and loaded on first use. */
+import { withExternalVerify } from '../../common/core/index.ts';
 
 /** A function of the original snarkjs, which has no type declarations. */
 // biome-ignore lint/suspicious/noExplicitAny: programs that were written for snarkjs must compile without casts.
@@ -47,9 +48,13 @@ export type Snarkjs = { [Space in keyof typeof FUNCTIONS]: Record<(typeof FUNCTI
 
 /** Returns an object with every function of snarkjs. Each passes its namespace, name and arguments to `call`. */
 export function forwardAll(call: (space: string, name: string, args: unknown[]) => unknown): Snarkjs {
+  const forward = (space: string, name: string) =>
+    name === 'exportSolidityVerifier'
+      ? async (...args: unknown[]) => withExternalVerify((await call(space, name, args)) as string)
+      : (...args: unknown[]) => call(space, name, args);
   const spaces = Object.entries(FUNCTIONS).map(([space, names]) => [
     space,
-    Object.fromEntries(names.map((name) => [name, (...args: unknown[]) => call(space, name, args)])),
+    Object.fromEntries(names.map((name) => [name, forward(space, name)])),
   ]);
   return Object.fromEntries(spaces);
 }
