@@ -13,7 +13,13 @@ import {
 } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceStack } from '../launch/lifecycle.ts';
-import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
+import {
+  merkleCircuitId,
+  openDirectoryArtifacts,
+  publishCircuit,
+  readDirectoryArtifacts,
+  setUpCircuit,
+} from '../prover/internal.ts';
 import { checkDirectoryFormat } from '../raft/index.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
@@ -134,11 +140,9 @@ export async function publishKeys(
   const local = await openDirectoryArtifacts(join(dir, 'artifacts'));
   const share = 1 / depths.length;
   for (const [i, depth] of depths.entries()) {
-    if (reusedKeysDir !== undefined && existsSync(reusedKeysDir)) {
+    if (reusedKeysDir !== undefined) {
       // Keys that are missing or damaged there are generated.
-      await openDirectoryArtifacts(reusedKeysDir)
-        .then((reused) => publishCircuit(reused, local, merkleCircuitId(depth)))
-        .catch(() => {});
+      await publishCircuit(readDirectoryArtifacts(reusedKeysDir), local, merkleCircuitId(depth)).catch(() => {});
     }
     const circuit = await setUpCircuit({
       circuitId: merkleCircuitId(depth),

@@ -1,11 +1,19 @@
 import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { callCli, zkraft } from '../support/cli.ts';
 import { withDriverFault } from '../support/gpu-adapters.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const UNKNOWN_ADAPTER = ['--zkp-gpu-adapter', 'missing-gpu'];
 
 describe('zkraft info', () => {
+  it('zkraft info creates nothing in the working directory', async () => {
+    const cwd = temporaryDirectory('info');
+    const { code, json } = await callCli(['info', '--json', ...UNKNOWN_ADAPTER], {}, cwd);
+    assert.deepEqual([code, json().circuits, readdirSync(cwd)], [0, [], []]);
+  });
+
   it('zkraft info --gpu-test reports backend_unavailable and exits with code 4 if the requested GPU does not exist', async () => {
     const text = await callCli(['info', '--gpu-test', ...UNKNOWN_ADAPTER]);
     assert.equal(text.code, 4, text.stderr);

@@ -51,6 +51,12 @@ export async function openDirectoryArtifacts(dir: string): Promise<LocalArtifact
       cause,
     });
   }
+  return readDirectoryArtifacts(root);
+}
+
+/** Opens the store for reading, without creating or deleting anything. A missing directory has no circuits. */
+export function readDirectoryArtifacts(dir: string): LocalArtifactStore {
+  const root = resolve(dir);
   const blobs = new DirectoryBlobs(root);
   return { blobs, circuits: new DirectoryCircuits(root, blobs) };
 }
@@ -295,7 +301,13 @@ class DirectoryCircuits implements CircuitRegistry {
   }
 
   async list(): Promise<readonly PinnedCircuit[]> {
-    const names = (await readdir(join(this.#root, 'circuits'))).filter((name) => CIRCUIT_ID.test(name)).sort();
+    const dir = join(this.#root, 'circuits');
+    const entries = await readdir(dir).catch((cause: unknown) => {
+      if (hasCode(cause, 'ENOENT')) return [];
+      const message = `${dir} cannot be read: ${messageOf(cause)}`;
+      throw new ZkraftError('file_not_found', message, { field: 'data.dir', cause });
+    });
+    const names = entries.filter((name) => CIRCUIT_ID.test(name)).sort();
     const found = await Promise.all(names.map((name) => this.find(name)));
     return found.filter((pinned) => pinned !== undefined);
   }

@@ -4,7 +4,7 @@ export { CacheSpaceError, isCacheSpaceCode } from './cache-space.ts';
 export type { CheckedFiles, CircuitFiles } from './check.ts';
 export { checkCircuitFiles } from './check-thread.ts';
 export { estimateCost, witnessBytesMax } from './cost.ts';
-export { openDirectoryArtifacts } from './directory.ts';
+export { openDirectoryArtifacts, readDirectoryArtifacts } from './directory.ts';
 export { exportedKey } from './export-key.ts';
 export {
   type CircuitFromFilesOptions,

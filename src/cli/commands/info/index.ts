@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { plural, setupLabel, setupStatusOf, VERSION } from '../../../common/index.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../../framework/options.ts';
-import { localArtifacts } from '../../shared/proofs/local-prover.ts';
+import { existingArtifacts } from '../../shared/proofs/local-prover.ts';
 import { testGpu } from './gpu-test.ts';
 import { describeKey } from './key-needs.ts';
 
@@ -34,7 +34,7 @@ export const info = defineCommand(
     const { describePostgresBinaries } = await import('../../../dev/postgres/index.ts');
     const config = settingsOf(argv);
     const dataDir = resolve(config.get('data.dir'));
-    const artifacts = await localArtifacts(argv);
+    const artifacts = await existingArtifacts(argv);
     const circuits = (await artifacts.circuits.list()).map((c) => ({
       circuit_id: c.circuitId,
       digest: c.digest,

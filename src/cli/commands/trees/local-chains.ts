@@ -26,7 +26,7 @@ import {
 import { checkOut, jsonText } from '../../framework/outputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { integerFlag } from '../../shared/network/gateway-calls.ts';
-import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';
+import { existingArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';
 import { CHAIN_OUTPUT } from '../../shared/proofs/proof-collector.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from '../../shared/trees/leaf-files.ts';
 import { buildTree } from '../../shared/trees/local-trees.ts';
@@ -96,7 +96,7 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import(
     '../../../prover/internal.ts'
   );
-  const artifacts = await localArtifacts(argv);
+  const artifacts = await existingArtifacts(argv);
   const circuits =
     argv.circuits?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuits').circuitId) ??
     (await artifacts.circuits.list()).map(({ circuitId }) => circuitId);
@@ -210,7 +210,7 @@ async function readKeys(argv: VerifyArgs): Promise<Record<string, VerificationKe
       const remedy = `if you generated the keys in this directory yourself, add --data-dir ${shellPath(settings.get('data.dir'))}`;
       throw usageError(message, 'vkey', remedy);
     }
-    const { blobs, circuits } = await localArtifacts(argv);
+    const { blobs, circuits } = await existingArtifacts(argv);
     for (const { circuitId, manifest } of await circuits.list()) {
       keys[circuitId] = JSON.parse(new TextDecoder().decode(await blobs.get(manifest.files.vkey.digest)));
     }

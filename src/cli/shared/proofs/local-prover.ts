@@ -26,8 +26,14 @@ export function proverConfig(
 
 export const artifactsDir = (argv: object): string => resolve(settingsOf(argv).get('data.dir'), 'artifacts');
 
-/** Opens the store of keys in the data directory. */
+/** Opens the store of keys in the data directory, and creates it if necessary. */
 export async function localArtifacts(argv: object): Promise<ArtifactStore> {
   const { openDirectoryArtifacts } = await import('../../../prover/internal.ts');
   return await openDirectoryArtifacts(artifactsDir(argv));
+}
+
+/** Like `localArtifacts`, but for a command that only reads keys, which must leave the directory as it is. */
+export async function existingArtifacts(argv: object): Promise<ArtifactStore> {
+  const { readDirectoryArtifacts } = await import('../../../prover/internal.ts');
+  return readDirectoryArtifacts(artifactsDir(argv));
 }
