@@ -32,6 +32,17 @@ export const submitHeaders = idempotencyHeaders(
   'returns the original task, and a different request with that key gets HTTP 409',
 );
 
+export const keyQuery = Type.Object(
+  {
+    idempotency_key: Type.String({
+      pattern: '^[\\x20-\\x7e]{1,128}$',
+      'x-error-code': 'invalid_idempotency_key',
+      description: "the submission's Idempotency-Key, as 1 to 128 printable ASCII characters",
+    }),
+  },
+  closed,
+);
+
 export const taskParams = Type.Object({
   id: Type.String({
     pattern: UUID,

@@ -337,7 +337,12 @@ export interface ActivateOptions extends CallOptions {
    * no room for it.
    */
   readonly wait?: boolean | undefined;
-  /** Limit on that wait, after which the call rejects with `request_timeout`, without activating. Default: 30 minutes. */
+  /**
+   * The version to replace, or at least its first 4 digits. If a third version is the default, the call rejects with
+   * `circuit_in_use`. With `wait`, it defaults to the version that is the default when the wait begins.
+   */
+  readonly expected_default?: string | undefined;
+  /** Limit on the wait, after which the call rejects with `request_timeout`, without activating. Default: 30 minutes. */
   readonly timeoutMs?: number | undefined;
   /** Receives the workers' progress after each poll of the wait. */
   readonly onProgress?: (progress: CircuitPreload & { readonly workers_loaded: number }) => void;
@@ -476,7 +481,8 @@ export interface SubmitOptions extends WriteOptions {
   /**
    * Time in milliseconds, at most 30 seconds, for which the gateway holds its response until the task has finished. The
    * result then has `finished`. It needs the `read` scope. The client skips the wait if it is busy.
-   * If `signal` aborts during the wait, the call takes up to 1 second to get the task's ID, and resolves if it does.
+   * If `signal` aborts during the wait, the call looks for the task for up to 1 second, and resolves if it finds it. It does
+   * not send the submission again.
    */
   readonly waitMs?: number | undefined;
   /** @internal See `Request.recoveryMs`. */
@@ -929,6 +935,11 @@ export interface TaskClient {
    * `getTask<Batch>` for a batch, and `getTask<TaskOrBatch>` for an ID of unknown origin.
    */
   getTask<T extends TaskOrBatch = Task>(taskId: string, options?: CallOptions): Promise<NoInfer<T>>;
+  /**
+   * Like `getTask`, but finds the task or batch by the `idempotencyKey` of its submission, so that the input need not be
+   * sent again. A submission that is still in progress gives `task_not_found`, and can be stored later.
+   */
+  getTaskByKey<T extends TaskOrBatch = Task>(idempotencyKey: string, options?: CallOptions): Promise<NoInfer<T>>;
   /** Lists one page of the caller's tasks, newest first. */
   tasks(options?: TasksQuery & CallOptions): Promise<TaskPage>;
   /**

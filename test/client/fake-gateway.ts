@@ -108,6 +108,11 @@ export async function startFakeGateway(t: TestContext) {
       gateway.onBatch?.();
       return send({ task_id: String(index), status: 'pending' }, isNew ? 202 : 200);
     }
+    if (id === 'by-key') {
+      const index = batches.findIndex(({ key }) => key === searchParams.get('idempotency_key'));
+      if (index < 0) return send({ code: 'task_not_found', error: 'no such key' }, 404);
+      return send({ task_id: String(index), status: 'pending', circuit_id: 'merkle-20', attempt: 1, created_at: '' });
+    }
     const batch = batches[Number(id)] as Batch;
     if (action === 'cancel') gateway.cancelled.push(Number(id));
     const isCancelled = gateway.cancelled.includes(Number(id));

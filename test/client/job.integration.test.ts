@@ -387,7 +387,7 @@ test('an aborted job cancels the batches whose results are unread, and submits n
   assert.equal(gateway.batches.length, 3);
 });
 
-test('an aborted job also cancels the later batches of a killed run, and creates at most three to find their end', async (t) => {
+test('an aborted job also cancels the later batches of a killed run, without sending their rows', async (t) => {
   const { gateway, run } = await setUp(t);
   const [options, request] = [{ batchRows: 1, batchesMax: 64 }, { items: itemsOf(80) }];
   // Each result widens the window, which reaches the 26th batch before the crash.
@@ -397,13 +397,20 @@ test('an aborted job also cancels the later batches of a killed run, and creates
   };
   await assert.rejects(run({ ...options, onProgress: crashLate }, request), /crash/);
   const abort = new AbortController();
-  const resumed = run({ ...options, signal: abort.signal, onProgress: () => abort.abort() }, request);
+  let sentAtAbort = 0;
+  const onProgress = () => {
+    sentAtAbort ||= gateway.sizesSent.length;
+    abort.abort();
+  };
+  const resumed = run({ ...options, signal: abort.signal, onProgress }, request);
   await assert.rejects(resumed, { code: 'cancelled' });
   assert.deepEqual(
     gateway.cancelled.sort((a, b) => a - b),
     [...gateway.batches.keys()].slice(10),
   );
-  assert.ok(gateway.batches.length <= 26 + 3, `${gateway.batches.length} batches`);
+  assert.ok(gateway.batches.length <= 26, `${gateway.batches.length} batches`);
+  // One submission can have been under way.
+  assert.ok(gateway.sizesSent.length <= sentAtAbort + 1);
 });
 
 test('a job does not resume if the items, tree, tree version, metadata or key differ, or if its directory is locked or corrupt', async (t) => {

@@ -391,6 +391,7 @@ const ROUTES = [
   'get /api/v1/submissions/counts',
   'get /api/v1/task-ids/{prefix}',
   'get /api/v1/tasks',
+  'get /api/v1/tasks/by-key',
   'get /api/v1/tasks/{id}',
   'get /api/v1/tasks/{id}/calldata',
   'get /api/v1/tasks/{id}/history',

@@ -186,6 +186,44 @@ test('an abort during the wait names the task, and an abort before the request c
   assert.equal(await fixture.countTasks(), 1);
 });
 
+for (const fresh of [false, true]) {
+  test(`an aborted prove finds its task without sending the input again, with fresh ${fresh}`, async (t) => {
+    const { client, sent } = recordingClient();
+    const abort = new AbortController();
+    const polled = watchPolls(t);
+    const proving = client.prove({ ...BODY, fresh }, { signal: abort.signal });
+    const id = await polled();
+    abort.abort();
+    await assert.rejects(proving, { code: 'cancelled', message: new RegExp(id) });
+    assert.deepEqual(sent, ['POST wait', 'GET']);
+  });
+}
+
+test('an aborted submission that never reached the gateway stores no task', async () => {
+  const abort = new AbortController();
+  const stalling: typeof fetch = async (input, init) => {
+    if (abort.signal.aborted) return await fetch(input, init);
+    await sleep(10);
+    abort.abort();
+    throw abort.signal.reason;
+  };
+  await assert.rejects(createClient({ url, fetch: stalling }).prove(BODY, { signal: abort.signal }), {
+    code: 'cancelled',
+  });
+  assert.equal(await fixture.countTasks(), 0);
+});
+
+test("an idempotency key finds its owner's task or batch", async () => {
+  const client = createClient({ url });
+  const task = await client.submitMerkleTask(BODY, { idempotencyKey: 'a b&c/..' });
+  const batch = await client.submitMerkleBatch({ leaves: BODY.leaves, leaf_indices: [0, 1] }, { idempotencyKey: 'b' });
+  assert.equal((await client.getTaskByKey('a b&c/..')).task_id, task.task_id);
+  assert.equal((await client.getTaskByKey('b')).task_id, batch.task_id);
+  await assert.rejects(client.getTaskByKey('c'), { code: 'task_not_found' });
+  await assert.rejects(client.getTaskByKey(''), { code: 'invalid_idempotency_key' });
+  assert.equal(await fixture.store.tasks.idOfKey('another', 'b'), undefined);
+});
+
 test('zkraft submit gets a fast outcome with its submission, and names the task after --timeout', async (t) => {
   const polled = watchPolls(t);
   const leaves = new URL('../../../examples/leaves.json', import.meta.url).pathname;

@@ -182,9 +182,10 @@ class BatchSubmitter<Item> {
     let error: ZkraftError | undefined;
     let suffix = '';
     for (;;) {
+      if (this.#pipeline.signal?.aborted) return await this.#findEarlier(offset, items.length);
       const places = [...items.keys()].filter((place) => rejections[place] === undefined);
       if (places.length === 0) return { offset, taskId: undefined, kept: 0, rejections, error };
-      const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${places.length}${suffix}`;
+      const idempotencyKey = this.#keyOf(offset, places.length, suffix);
       const remaining = places.map((place) => items[place] as Item);
       try {
         const { task_id: taskId, created } = await this.#sendPinned(remaining, idempotencyKey);
@@ -214,6 +215,35 @@ class BatchSubmitter<Item> {
         await pass.reject(rejected);
       }
     }
+  }
+
+  #keyOf(offset: number, rows: number, suffix: string): string {
+    return `${this.#pipeline.job.pins.job_id}-${this.#pass.name}-${offset}-${rows}${suffix}`;
+  }
+
+  /** Finds the batch that an earlier run submitted for a slice, so that an aborted job can cancel it without sending any row. */
+  async #findEarlier(offset: number, size: number): Promise<Batch> {
+    const { client, job } = this.#pipeline;
+    const none = { offset, taskId: undefined, kept: 0, rejections: [], error: undefined };
+    const accepted = Array.from({ length: size }, (_, place) => offset + place).filter(
+      (row) => !this.#pass.wasRejected(row),
+    );
+    if (!this.isRepeating || accepted.length === 0) return none;
+    const unwritten = accepted.filter((row) => row >= this.#pass.done);
+    const keys = new Set([
+      ...(job.corrections > 0 ? [this.#keyOf(offset, unwritten.length, `-corrected-${job.corrections}`)] : []),
+      this.#keyOf(offset, accepted.length, ''),
+      this.#keyOf(offset, size, ''),
+    ]);
+    for (const key of keys) {
+      try {
+        return { ...none, taskId: (await client.getTaskByKey<BatchTask>(key, this.#call)).task_id };
+      } catch (thrown) {
+        if (ZkraftError.from(thrown).code !== 'task_not_found') throw thrown;
+      }
+    }
+    this.isRepeating = false;
+    return none;
   }
 
   /** Returns the number of proofs of an existing batch, less the `written` ones. */
@@ -266,7 +296,7 @@ class BatchSubmitter<Item> {
 
   #send(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
     const { job, request, signal, submit } = this.#pipeline;
-    if (signal?.aborted && !this.isRepeating) throw cancelled(signal);
+    if (signal?.aborted) throw cancelled(signal);
     // A repeated submission must equal the original request. If the job's first batch was submitted without a
     // circuit version, or with a prefix of one, submit that batch in the same way again.
     const wasUnversioned = idempotencyKey === job.pins.unversioned_batch;
@@ -335,7 +365,7 @@ class BatchWindow<Item> {
     const { signal, batchesMax } = this.#pipeline;
     const submitter = this.#submitter;
     if (signal?.aborted) {
-      // A killed run may have had a wider window. Only a repeated submission gives the IDs of its other batches.
+      // A killed run may have had a wider window.
       while (submitter.isRepeating && this.#batches.length < batchesMax) this.#extend();
       const timer = setTimeout(() => submitter.stop(), CANCEL_MS);
       await Promise.allSettled(this.#batches.map((place) => place.then((batch) => batch && submitter.cancel(batch))));

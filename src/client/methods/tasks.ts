@@ -70,6 +70,10 @@ const UPDATE_MS = 2_000;
 const OUTCOME_WAIT_MS = 5_000;
 /** The longest wait that a gateway grants. */
 const OUTCOME_WAIT_MS_MAX = 30_000;
+/** Limits on the search for the task of a submission that was aborted during its wait. */
+const LOOKUP_MS = 1_000;
+const LOOKUPS_MAX = 3;
+const LOOKUP_INTERVAL_MS = 150;
 const WAIT_MS = 10 * 60_000;
 const RESULTS_MS = 60 * 60_000;
 /** Minimum interval between requests for batch results, unless the previous response contained a full page. */
@@ -133,6 +137,28 @@ function outcomeWaitOf({ waitMs = 0, outcomeWaitMs }: SubmissionCall): Request['
 export function createTaskClient(transport: Transport): TaskClient {
   const pathOf = (taskId: string, suffix = ''): string => `api/v1/tasks/${encodeURIComponent(taskId)}${suffix}`;
 
+  const getTaskByKey: TaskClient['getTaskByKey'] = (key, options) =>
+    transport.get(withQuery(pathOf('by-key'), { idempotency_key: key }), options, TASK);
+
+  /** Returns the task of an aborted submission, if there is one. The gateway may still be storing it. */
+  async function findAborted(key: string, options: CallOptions): Promise<TaskOrBatch | undefined> {
+    const limit = new AbortScope(undefined, LOOKUP_MS);
+    const call = { ...traceOptions(options), signal: limit.signal };
+    try {
+      for (let lookups = 1; ; lookups++) {
+        const task = await getTaskByKey<TaskOrBatch>(key, call).catch((error: ZkraftError) =>
+          error.code === 'task_not_found' ? undefined : Promise.reject(error),
+        );
+        if (task !== undefined || lookups === LOOKUPS_MAX) return task;
+        await pause(LOOKUP_INTERVAL_MS, limit.signal);
+      }
+    } catch {
+      return undefined;
+    } finally {
+      limit.release();
+    }
+  }
+
   async function submit(
     path: string,
     request: object | undefined,
@@ -140,15 +166,28 @@ export function createTaskClient(transport: Transport): TaskClient {
     options: SubmissionCall = {},
   ): Promise<SubmittedTask> {
     const hasKey = needsKey || options.idempotencyKey !== undefined;
-    const { status, body } = await transport.send({
+    const headers = hasKey ? idempotencyHeader(options) : undefined;
+    let waitingKey: string | undefined;
+    const sending = transport.send({
       method: 'POST',
       path,
       body: request,
-      headers: hasKey ? idempotencyHeader(options) : {},
+      headers,
       outcomeWaitMs: outcomeWaitOf(options),
+      // The task's ID is unknown during the wait, so that attempt needs a key by which an aborted call can find the task.
+      beforeWait: () => {
+        const keyed = headers ?? idempotencyHeader(options);
+        if (!transport.signalOf(options)?.aborted) waitingKey = keyed['idempotency-key'];
+        return keyed;
+      },
       recoveryMs: options.recoveryMs,
       hasDeadline: options.hasDeadline,
       ...callOptions(options),
+    });
+    const { status, body } = await sending.catch(async (thrown: unknown) => {
+      const task = waitingKey && transport.signalOf(options)?.aborted && (await findAborted(waitingKey, options));
+      if (!task) throw thrown;
+      return { status: 200, body: { ...task, message: `the task is ${task.status}` } };
     });
     const submitted = { ...checkShape<SubmitResponse>(body, RECEIPT), created: status === 202 };
     const isWholeTask = IS_FINAL[submitted.status] && submitted.circuit_id !== undefined;
@@ -345,6 +384,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     submitTransition: (request, options) => submit('api/v1/tasks/transition', request, true, options),
     batchResults,
     getTask: (taskId, options) => poll(taskId, 0, options),
+    getTaskByKey,
     tasks,
     allTasks,
     waitForTask: (taskId, options = {}) =>

@@ -54,8 +54,6 @@ const PAGE_LONG_POLLS_MAX = 4;
 const SMALL_BODY_BYTES = 1_000_000;
 /** Number of consecutive lost connections after which a larger body counts as refused by a proxy. */
 const LOSSES_MAX = 3;
-/** Time for which an aborted submission that was waiting for its task asks for the task's ID. */
-const RECEIPT_MS = 1_000;
 /** Time after which a submission that waits has probably been stored. A proxy without a gateway fails sooner. */
 const STORED_MS = 100;
 
@@ -116,6 +114,8 @@ export interface Request extends TraceOptions {
    * waits, and only if that delays no other request.
    */
   readonly outcomeWaitMs?: (() => number) | undefined;
+  /** Callback invoked before the attempt that waits for the task. Returns the headers of that attempt. */
+  readonly beforeWait?: () => Request['headers'];
   /** Time for which a submission is retried, without a limit on the attempts, after it has lost its gateway during that wait. */
   readonly recoveryMs?: number | undefined;
   readonly retriesMax?: number;
@@ -390,27 +390,13 @@ export class Transport {
     await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), signal);
   }
 
-  /**
-   * Attempts a submission as one of the client's long polls. An abort would leave the task's ID unknown, so the request
-   * is then repeated without the wait.
-   */
+  /** Attempts a submission as one of the client's long polls. */
   async #submitAndWait(request: Request, waitMs: number, tried: Set<URL>): Promise<GatewayResponse> {
     if (!this.#polls.tryEnter()) return await this.#attemptWithFailover(request, tried);
-    // A request that is aborted before the next turn of the event loop has not been sent.
-    let mayBeStored = false;
-    const timer = setTimeout(() => {
-      mayBeStored = true;
-    }, 0);
     try {
       const waiting = asLongPoll({ ...request, timeoutMs: this.timeoutMs + waitMs }, waitMs);
-      return await this.#attemptWithFailover(waiting, tried);
-    } catch (thrown) {
-      if (!(thrown instanceof Failure) || !mayBeStored || !request.signal?.aborted) throw thrown;
-      const limit = new AbortScope(undefined, RECEIPT_MS);
-      const asking = this.#attemptWithFailover({ ...request, signal: limit.signal }, new Set());
-      return await asking.finally(() => limit.release());
+      return await this.#attemptWithFailover({ ...waiting, headers: request.beforeWait?.() ?? request.headers }, tried);
     } finally {
-      clearTimeout(timer);
       this.#polls.leave();
     }
   }

@@ -78,6 +78,7 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
   addProveRoute(api, deps);
   addTransitionRoute(api, deps);
   addStatusRoute(api, deps);
+  addKeyRoute(api, deps);
   addResultsRoute(api, deps);
   addControlRoutes(api, deps);
   addDeleteRoute(api, deps);
@@ -293,6 +294,37 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const task = await readStatus(request, request.params.id.toLowerCase(), deps);
       if (task === undefined) throw taskNotFound();
       return task;
+    },
+  );
+}
+
+/** Adds `GET /tasks/by-key`, with which a client finds its task without sending the private input again. */
+function addKeyRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.get(
+    '/tasks/by-key',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getTaskByKey',
+        summary: 'Get the task or batch that was submitted with an idempotency key',
+        description:
+          'Returns the same as GET /api/v1/tasks/{id}. A submission that is still in progress is not found, and can be stored later.',
+        tags: ['tasks'],
+        querystring: schemas.keyQuery,
+        response: {
+          200: schemas.taskResponse,
+          ...apiErrorResponses('invalid_idempotency_key', 'task_not_found'),
+        },
+      },
+    },
+    async (request) => {
+      const id = await deps.tasks.idOfKey(request.owner, request.query.idempotency_key);
+      const task = id === undefined ? undefined : await readStatus(request, id, deps);
+      if (task !== undefined) return task;
+      throw new ZkraftError('task_not_found', 'none of your tasks has this idempotency key', {
+        field: 'idempotency_key',
+        remedy: 'send the submission with that key, which creates at most one task',
+      });
     },
   );
 }

@@ -212,6 +212,17 @@ export class TaskStore {
     return id;
   }
 
+  /** Returns the ID of the task or batch that an idempotency key is bound to, whatever its request was. */
+  async idOfKey(owner: string, key: string): Promise<string | undefined> {
+    const [row] = await this.#database.query(
+      'looking up an idempotency key',
+      sql<{ id: string }>`
+        SELECT coalesce(task_id, batch_id) AS id FROM idempotency_keys WHERE owner = ${owner} AND key = ${key}`,
+    );
+    if (row !== undefined) await this.#database.awaitStandby();
+    return row?.id;
+  }
+
   /** Returns the existing task that `task` duplicates by content, unless that task is being cancelled. */
   async findSameTask(task: NewTask): Promise<SubmittedTask | undefined> {
     if (task.fresh) return undefined;
