@@ -80,6 +80,15 @@ export const listQuery = Type.Object(
   closed,
 );
 
+export const activateBody = Type.Object(
+  {
+    expected_default: Type.Optional(
+      version('; if a third version has become the default in its place, the activation fails with circuit_in_use'),
+    ),
+  },
+  { ...closed, examples: [{ expected_default: 'ab51fafa' }] },
+);
+
 export const suspendBody = Type.Object(
   {
     reason: Type.Optional(

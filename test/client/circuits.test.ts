@@ -181,13 +181,15 @@ function rollingOut(t: TestContext, ...preloads: (Partial<CircuitPreload> | null
   const ticking = setInterval(() => t.mock.timers.tick(100), 1);
   t.after(() => clearInterval(ticking));
   const requests: string[] = [];
-  const versions: object[] = [{ is_default: true, preload: null }];
-  const fetch: typeof globalThis.fetch = async (url) => {
+  const bodies: unknown[] = [];
+  const versions: object[] = [{ circuit_version: '0001', is_default: true, preload: null }];
+  const fetch: typeof globalThis.fetch = async (url, init) => {
+    if (init?.body) bodies.push(JSON.parse(String(init.body)));
     const preload = preloads[Math.min(requests.length, preloads.length - 1)];
     requests.push((url as URL).href.split('/circuits/c')[1] ?? '');
     return Response.json({ circuit: { circuit_version: 'abcdef', workers_loaded: 1, preload, versions } });
   };
-  return { requests, versions, client: createClient({ url: 'http://localhost', fetch }) };
+  return { requests, bodies, versions, client: createClient({ url: 'http://localhost', fetch }) };
 }
 
 test('an activation with wait requests the version, again if that request ends, and waits for the last worker', async (t) => {
@@ -197,6 +199,14 @@ test('an activation with wait requests the version, again if that request ends, 
   const [poll, whole] = ['?version=abcdef', '/versions/abcdef'];
   assert.deepEqual(requests, ['/versions/abcd/preload', poll, poll, `${whole}/preload`, poll, `${whole}/activate`]);
   assert.deepEqual(pending, [2, 0]);
+});
+
+test('an activation with wait names the default from before the wait, and stops waiting when that is replaced', async (t) => {
+  const { client, requests, bodies, versions } = rollingOut(t, { workers_pending: 1 }, undefined);
+  const onProgress = () => versions.splice(0, 1, { circuit_version: '0002', is_default: true });
+  await client.activateCircuitVersion('c', 'abcd', { wait: true, onProgress });
+  assert.deepEqual(requests, ['/versions/abcd/preload', '?version=abcdef', '/versions/abcdef/activate']);
+  assert.deepEqual(bodies, [{ expected_default: '0001' }]);
 });
 
 test('an activation with wait fails if another version has been requested in its place', async (t) => {

@@ -798,6 +798,19 @@ describe('circuits and versions', () => {
     assert.deepEqual(await statesOf('c'), { ...earlier, [third]: 'ready', [sameKey]: 'default' });
   });
 
+  test('an activation with expected_default does not replace a version that has become the default since', async () => {
+    const first = await alice.add('c');
+    const staged = await alice.add('c', { zkey: 'second' }, { stage: true });
+    const correction = await alice.add('c', { zkey: 'third' });
+    const activate = (expected: string) =>
+      alice.call(`POST /circuits/c/versions/${staged}/activate`, { expected_default: expected.slice(0, 16) });
+    assertError(await activate(first), 409, 'circuit_in_use', new RegExp(correction));
+    assert.equal((await statesOf('c'))[correction], 'default');
+    // The second request stands for a retry.
+    for (const _ of [1, 2]) assert.equal((await activate(correction)).status, 200);
+    assert.equal((await statesOf('c'))[staged], 'default');
+  });
+
   test('a retired version that is added again stays retired, and keeps its files until it is activated', async () => {
     const zkey = randomUUID();
     const old = await alice.add('c', { zkey });

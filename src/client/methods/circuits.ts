@@ -62,6 +62,9 @@ const QUICK_HASH_BYTES = 8 * 2 ** 20;
 
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
 
+const defaultOf = ({ versions }: Circuit): string | undefined =>
+  versions.find((version) => version.is_default)?.circuit_version;
+
 /** Throws if workers are loading another version. If two waits repeated their requests, neither would end. */
 function requireNoRival({ circuit_id: circuitId, versions }: Circuit): void {
   const rival = versions.find(({ is_default: isDefault, preload }) => !isDefault && preload !== undefined);
@@ -140,8 +143,11 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     }
   }
 
-  /** Has the workers load a version, and waits for them. Returns the version's whole digest. */
-  async function awaitWorkers(circuitId: string, version: string, options: ActivateOptions): Promise<string> {
+  /**
+   * Has the workers load a version, and waits for them. Returns the version's whole digest, and the default that it is to
+   * replace. The wait ends early if the gateway will refuse the activation, because another version has become the default.
+   */
+  async function awaitWorkers(circuitId: string, version: string, options: ActivateOptions) {
     const deadline = new AbortScope(transport.signalOf(options), options.timeoutMs ?? PRELOAD_MS);
     const first = { ...options, signal: deadline.signal };
     const polling = { ...first, retriesMax: options.retriesMax ?? Number.POSITIVE_INFINITY };
@@ -149,10 +155,14 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     try {
       circuit = await client.preloadCircuitVersion(circuitId, version, first);
       const digest = circuit.circuit_version;
+      const expectedDefault = options.expected_default ?? defaultOf(circuit);
       for (;;) {
+        const current = defaultOf(circuit);
+        const isOvertaken = current !== digest && !current?.startsWith(expectedDefault ?? '');
+        if (isOvertaken) return { digest, expectedDefault };
         const preload: Circuit['preload'] = circuit.preload;
         if (preload) options.onProgress?.({ ...preload, workers_loaded: circuit.workers_loaded ?? 0 });
-        if (preload?.workers_pending === 0) return digest;
+        if (preload?.workers_pending === 0) return { digest, expectedDefault };
         if (preload === undefined) requireNoRival(circuit);
         await pause(PROGRESS_MS, deadline.signal);
         // A request ends after an hour. If the version was suspended or retired instead, a new request says so.
@@ -277,8 +287,10 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     suspendCircuit: async (id, options) => await change(pathOf(id, '/suspend'), options, { reason: options?.reason }),
     resumeCircuit: async (id, options) => await change(pathOf(id, '/resume', options?.version), options),
     async activateCircuitVersion(id, version, options = {}) {
-      const digest = options.wait ? await awaitWorkers(id, version, options) : version;
-      return await change(versionPath(id, digest, 'activate'), options);
+      const { digest, expectedDefault } = options.wait
+        ? await awaitWorkers(id, version, options)
+        : { digest: version, expectedDefault: options.expected_default };
+      return await change(versionPath(id, digest, 'activate'), options, { expected_default: expectedDefault });
     },
     preloadCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'preload'), options),
     retireCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'retire'), options),

@@ -154,7 +154,7 @@ export const ERROR_TABLE = {
     'use another version',
   ),
   circuit_in_use: wrongState(
-    'The default version of a circuit cannot be retired, and a built-in circuit cannot be removed. An activation stops waiting for the workers if another version is requested.',
+    'The default version of a circuit cannot be retired, and a built-in circuit cannot be removed. An activation fails if its expected default has been replaced, and stops waiting for the workers if another version is requested.',
     'activate another version, or suspend the circuit',
   ),
   circuit_limit_exceeded: row(

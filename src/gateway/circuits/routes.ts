@@ -223,21 +223,28 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   api.post(
     '/circuits/:id/versions/:digest/activate',
     {
-      config: { scope: 'circuits', addsToLogs: true },
+      config: { scope: 'circuits', addsToLogs: true, isBodyOptional: true },
       schema: {
         operationId: 'activateCircuitVersion',
         summary: 'Make a version the default for new tasks',
-        description: `Every gateway applies the change within about a second. Existing tasks keep their version. Add a retired version again first. ${BUILT_IN_NOTE}`,
+        description: `Every gateway applies the change within about a second. Existing tasks keep their version. Add a retired version again first. The body is optional. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.versionParams,
         querystring: noQuery,
+        body: schemas.activateBody,
         response: {
           200: schemas.circuitResponse,
-          ...errors('circuit_suspended', 'circuit_retired', 'storage_quota_exceeded'),
+          ...errors(...BODY_ERRORS, 'circuit_in_use', 'circuit_suspended', 'circuit_retired', 'storage_quota_exceeded'),
         },
       },
+      preValidation: async (request) => {
+        request.body ??= {};
+      },
     },
-    (request) => change(request, request.params.digest, (version, by) => store.activate(version, by)),
+    (request) =>
+      change(request, request.params.digest, (version, by) =>
+        store.activate(version, by, request.body.expected_default),
+      ),
   );
 
   api.post(
@@ -247,7 +254,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'preloadCircuitVersion',
         summary: 'Ask the workers that serve a circuit to load a version',
-        description: `Activate the version when preload.workers_pending is 0. ${BUILT_IN_NOTE}`,
+        description: `Activate the version when preload.workers_pending is 0, with the default version of this response as expected_default. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.versionParams,
         querystring: noQuery,

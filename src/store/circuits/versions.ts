@@ -274,11 +274,22 @@ export class CircuitStore implements CircuitRegistry {
 
   /**
    * Makes a version the default. Rejects with `circuit_suspended`, or with `circuit_retired` unless the files of the
-   * retired version have been added again.
+   * retired version have been added again. With `expectedDefault`, a digest or a prefix of one, rejects with
+   * `circuit_in_use` if the default is neither that version nor this one.
    */
-  activate(version: CircuitVersion, by: AuditContext): Promise<void> {
+  activate(version: CircuitVersion, by: AuditContext, expectedDefault = ''): Promise<void> {
     return this.#change(version, 'activate', by, async (run) => {
-      if (await hasDefault(run, version)) {
+      const [row] = await run(sql<DigestColumn>`
+        SELECT digest FROM circuit_versions WHERE ${ofCircuit(version)} AND is_default`);
+      const current = row && toHex(row.digest);
+      if (current !== undefined && current !== version.digest && !current.startsWith(expectedDefault)) {
+        const message = `the version of ${version.circuitId} was not activated, because version ${current} has become the default meanwhile`;
+        throw new ZkraftError('circuit_in_use', message, {
+          field: 'expected_default',
+          remedy: `check that version with zkraft circuits show ${version.circuitId}, and repeat the activation if you want to replace it`,
+        });
+      }
+      if (current !== undefined) {
         await run(sql`
           UPDATE circuit_versions v SET retired_at = NULL
           WHERE digest = ${fromHex(version.digest)} AND has_files AND ${IS_ADDED_AGAIN}`);
