@@ -109,6 +109,10 @@ const STATES: readonly Cause[] = [
   [/^40/, 'the transaction conflicted with another transaction'],
   [/^ZKKEY$/, 'the database was replaced or restored, and this process is reloading its data keys'],
   [
+    /^ZKROL$/,
+    "PostgreSQL's setting session_replication_role is replica, which disables zkraft's triggers and foreign keys: remove it from the server's configuration, and reload that",
+  ],
+  [
     /^28000$/,
     'the server does not admit this user, address or TLS mode: check database.user, database.ssl_mode and pg_hba.conf',
     'database.user',

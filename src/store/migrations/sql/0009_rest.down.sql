@@ -1,0 +1,1 @@
+DROP FUNCTION zkraft_reject_replica_role CASCADE;
