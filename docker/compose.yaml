@@ -212,7 +212,10 @@ services:
       <<: *coordinator-settings
       COORDINATOR_ID: coordinator-1
       ZKRAFT_COORDINATOR_ADVERTISE_ADDRESS: coordinator-1:9090
+      # Only this coordinator can create the cluster, which is when the first API key is stored.
+      ZKRAFT_AUTH_FIRST_KEY_SHA256_FILE: /run/secrets/api-key-sha256
     secrets:
+      - api-key-sha256
       - database-password
       - encryption-key
       - worker-token
@@ -291,14 +294,13 @@ services:
       # Only the other containers and, through the published port, this machine reach the gateway.
       ZKRAFT_SERVER_PRIVATE_NETWORK: 'true'
       ZKRAFT_AUTH_MODE: keys
-      ZKRAFT_AUTH_FIRST_KEY_SHA256_FILE: /run/secrets/api-key-sha256
       # The setup job generates single-party keys. Accept them only for an evaluation; see README.md.
       ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-false}'
       # Circuit validation copies the uploaded files here, because /tmp is small and counts as memory.
       TMPDIR: /var/lib/zkp/data
       ZKRAFT_ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
       ZKRAFT_METRICS_TOKEN_FILE: /run/secrets/metrics-token
-    secrets: [database-password, encryption-key, metrics-token, api-key-sha256]
+    secrets: [database-password, encryption-key, metrics-token]
     volumes:
       - validation:/var/lib/zkp/data
     depends_on:

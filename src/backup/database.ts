@@ -280,7 +280,7 @@ SELECT coalesce(json_agg(api_keys), '[]') AS revoked_keys FROM ${SCHEMA}.api_key
 
 /**
  * A psql script that revokes those keys in the restored tables, which can have the schema of any release. It also adds the
- * keys that the dump lacks. Otherwise a later backup, or `auth.first_key_sha256`, could bring them back.
+ * keys that the dump lacks. Otherwise a later backup, or a new cluster with `auth.first_key_sha256`, could bring them back.
  */
 const APPLY_REVOCATIONS = `
 SET search_path = ${SCHEMA};

@@ -360,7 +360,7 @@ export const SETTINGS = {
   'auth.first_key_sha256': setting(
     textMatching('^([0-9a-f]{64})?$'),
     '',
-    'Hexadecimal SHA-256 of an API key that the service stores at startup, for the owner operator and with the scopes admin and access. zkraft cluster init generates it. Once revoked, the key is not stored again.',
+    'Hexadecimal SHA-256 of an API key for the owner operator, with the scopes admin and access. The coordinator that creates a new cluster stores it, once. Gateways and later starts ignore it. zkraft cluster init generates it.',
     { secret: true },
   ),
 

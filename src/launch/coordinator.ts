@@ -7,6 +7,7 @@ import { type CoordinatorOptions, checkWorkerToken, startCoordinator, WorkerCa }
 import type { Prover } from '../prover/internal.ts';
 import { TRANSPORT_LIMITS } from '../raft/index.ts';
 import type { Store } from '../store/index.ts';
+import { FirstKeyInstaller } from './first-key.ts';
 import type { RunningService } from './lifecycle.ts';
 import { fitConnections, type ServiceFiles } from './open-files.ts';
 import { configureRaftNode, type RaftNodeLocation } from './raft.ts';
@@ -49,22 +50,31 @@ export async function launchCoordinator(
   const logger = dependencies.logger.child({ service: 'coordinator' });
   const spans = await startSpanExport(logger);
   dependencies.store.scheduling.onTraced = spans?.add;
+  const location = dependencies.log ?? { dir: config.get('coordinator.raft.raft_dir') };
+  const firstKey = new FirstKeyInstaller({
+    hash: config.get('auth.first_key_sha256'),
+    raftDir: location.dir,
+    keys: dependencies.store.keys,
+    logger,
+  });
   const coordinator = await startCoordinator({
     ...config.settings,
     connectionsMax,
     store: dependencies.store.scheduling,
     artifacts: dependencies.store.artifacts,
     verifier: dependencies.verifier,
-    openLog: configureRaftNode(config, dependencies.log ?? { dir: config.get('coordinator.raft.raft_dir') }, fail),
+    openLog: configureRaftNode(config, location, fail, () => firstKey.begin()),
     ...(grpcTls ? { grpcTls } : {}),
     workerCa: workerCaOf(config),
     certificates: CERTIFICATE_SETTINGS.flatMap((setting) => expiriesOf(setting, readCertificates(config, setting))),
     onFatal: fail,
     logger,
   }).catch(async (error: unknown) => {
+    firstKey.close();
     await spans?.close();
     throw fatalError ?? error;
   });
+  void firstKey.resume();
   const { grpcPort, httpPort } = coordinator;
   return {
     name: 'coordinator',
@@ -73,7 +83,10 @@ export async function launchCoordinator(
       http: `http://${config.get('metrics.host')}:${httpPort}`,
     },
     done,
-    close: () => coordinator.close().finally(() => spans?.close()),
+    close: () => {
+      firstKey.close();
+      return coordinator.close().finally(() => spans?.close());
+    },
   };
 }
 

@@ -57,7 +57,7 @@ export const openServiceStore = (config: Config, logger: Logger): Promise<Store>
   openConfiguredStore(config, {
     logger: logger.child({ database: describeAddress(config) }),
     startsWithoutDatabase: true,
-    initialize: { firstKeyHash: config.get('auth.first_key_sha256') },
+    createsSchema: true,
   });
 
 /** A value from a settings file is not shown, because YAML joins a wrongly indented line, such as a password, to it. */

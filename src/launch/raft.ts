@@ -43,6 +43,7 @@ export function configureRaftNode(
   config: Config,
   location: RaftNodeLocation,
   onFatal: (error: ZkraftError) => void,
+  beforeBootstrap?: () => Promise<void>,
 ): OpenLog {
   const name = raftNodeId(config);
   if (name === '') throw invalid('coordinator.id', 'must not be empty');
@@ -86,6 +87,7 @@ export function configureRaftNode(
       clientAddress,
       hostVersion: stateVersion,
       bootstrap: config.get('coordinator.raft.bootstrap') && isFirst,
+      beforeBootstrap,
       peers,
       connect:
         port === 0

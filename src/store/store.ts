@@ -6,7 +6,7 @@ import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../config/index.ts';
 import type { ArtifactStore } from '../prover/internal.ts';
-import { ApiKeyStore, storeFirstKey } from './admin/api-keys.ts';
+import { ApiKeyStore } from './admin/api-keys.ts';
 import { AuditLog } from './admin/audit-log.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
 import { OwnerStore } from './admin/owners.ts';
@@ -68,11 +68,10 @@ export interface StoreOptions extends DatabaseOptions {
    */
   readonly startsWithoutDatabase?: boolean;
   /**
-   * If set, the store creates the schema in an empty database and stores the first API key (a hexadecimal SHA-256, or
-   * the empty string for none). It does so only when it first reaches the database: one that is empty later has been
-   * lost or is being restored.
+   * Whether the store creates the schema in an empty database. It does so only when it first reaches the database: one
+   * that is empty later has been lost or is being restored.
    */
-  readonly initialize?: { readonly firstKeyHash: string };
+  readonly createsSchema?: boolean;
 }
 
 /** The artifact store of a network. Extends `ArtifactStore` with circuit owners, versions and registrations. */
@@ -240,16 +239,15 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   };
 }
 
-/** Returns the function that implements `initialize`. Concurrent calls share one attempt, and a failed one is repeated. */
+/** Returns the function that implements `createsSchema`. Concurrent calls share one attempt, and a failed one is repeated. */
 function initializer(options: StoreOptions, logger: Logger): (client: ClientBase) => Promise<void> {
   let attempt: Promise<void> | undefined;
   const initialize = async (client: ClientBase): Promise<void> => {
-    if (options.initialize === undefined) return;
+    if (!options.createsSchema) return;
     const run = runOn(client);
     await assertWritesAllowed(run);
     if (await migrateIfEmpty(run, options)) logger.info('created the schema in the empty database');
     await assertSchemaCompatible(run);
-    if (options.initialize.firstKeyHash) await storeFirstKey(run, options.initialize.firstKeyHash);
   };
   return (client) => {
     attempt ??= initialize(client).catch((error: unknown) => {

@@ -114,7 +114,7 @@ describe('the embedded database', () => {
   });
 
   it('sends binary values to the store', async (t) => {
-    const store = await openStore({ connectionString: database.connectionString, initialize: { firstKeyHash: '' } });
+    const store = await openStore({ connectionString: database.connectionString, createsSchema: true });
     t.after(() => store.close());
     const { blobs } = store.artifacts;
     const content = randomBytes(2 ** 20 + 1);

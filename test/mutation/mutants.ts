@@ -48,8 +48,13 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'first-key-returns',
+    description: 'Every start of a coordinator stores the first API key, also in the replacement of a lost database.',
+    edits: [{ file: 'src/launch/first-key.ts', find: ' || !existsSync(this.#pendingFile)', replace: '' }],
+  },
+  {
     id: 'first-key-pruned',
-    description: 'The revoked first API key is pruned, so that the next start stores it again.',
+    description: 'The revoked first API key is pruned, so that a new cluster on the same database stores it again.',
     edits: [{ file: 'src/store/admin/prune.ts', find: 'NOT is_first AND ', replace: '' }],
   },
   {

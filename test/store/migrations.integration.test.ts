@@ -8,6 +8,7 @@ import { sha256Hex } from '../../src/common/index.ts';
 import { pruneHistory } from '../../src/store/admin/prune.ts';
 import { migrate, newApiKey, withConnection } from '../../src/store/index.ts';
 import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { completed, sampleTask } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, openTestStore } from './support.ts';
 
@@ -187,10 +188,36 @@ describe('migrations', () => {
     });
   });
 
-  test('services that start together create the schema and store the first key once', async () => {
+  test('an upgrade erases the inputs that disabled triggers have left behind', async () => {
+    const url = await postgres.createDatabase();
+    const store = await openTestStore({ connectionString: url });
+    const ids: string[] = [];
+    for (const name of ['done', 'failed', 'deleted', 'pending'])
+      ids.push((await store.tasks.insert(sampleTask(name))).task.id);
+    const claim = await store.scheduling.claimCluster('11111111-1111-4111-8111-111111111111');
+    const [done, failed, deleted, pending] = ids as [string, string, string, string];
+    await execute(url, 'ALTER TABLE tasks DISABLE TRIGGER tasks_end_inputs');
+    await store.scheduling.project(claim, 0, 1, [completed(done, 1)]).finally(() => store.close());
+    await migrate(url, 'down', { to: 8 });
+    await execute(
+      url,
+      `SET session_replication_role = replica; DELETE FROM tasks WHERE id = '${deleted}';
+       UPDATE tasks SET status = 'failed', error_code = 'internal', completed_at = now() WHERE id = '${failed}'`,
+    );
+    await migrate(url, 'up');
+    const kept =
+      'SELECT task_id, ended_at IS NOT NULL AS expires FROM task_inputs WHERE ciphertext IS NOT NULL ORDER BY 2';
+    assert.deepEqual(await execute(url, kept), [
+      { task_id: pending, expires: false },
+      { task_id: failed, expires: true },
+    ]);
+  });
+
+  test('services that start together create the schema, and the first key is stored once', async () => {
     const [url, { key, hash }] = [await empty(), newApiKey()];
-    const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };
+    const options = { connectionString: url, createsSchema: true };
     const stores = await Promise.all(Array.from({ length: 6 }, () => openTestStore(options)));
+    await Promise.all(stores.map((store) => store.keys.createFirst(sha256Hex(key))));
     const { name, scopes } = (await stores[0]?.keys.findLive(hash)) ?? {};
     await Promise.all(stores.map((store) => store.close()));
     assert.deepEqual([name, scopes], ['operator', ['admin', 'access']]);
@@ -199,13 +226,15 @@ describe('migrations', () => {
 
   test('a revoked first key stays revoked after other revoked keys have been pruned [mutant:first-key-pruned]', async () => {
     const [url, { key, hash }] = [await empty(), newApiKey()];
-    const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };
+    const options = { connectionString: url, createsSchema: true };
     const first = await openTestStore(options);
+    await first.keys.createFirst(sha256Hex(key));
     await first.keys.create({ name: 'acme', ...newApiKey(), scopes: ['read'] }, { actor: 'test', requestId: 'test' });
     await first.close();
     await execute(url, `UPDATE api_keys SET revoked_at = now() - interval '10 years'`);
     await withConnection({ connectionString: url }, 'testing', (run) => pruneHistory(run, 0));
     const second = await openTestStore(options);
+    await second.keys.createFirst(sha256Hex(key));
     const [live, kept] = [await second.keys.findLive(hash), await second.keys.list(undefined, 10)];
     await second.close();
     assert.deepEqual([live, kept.map(({ name }) => name)], [undefined, ['operator']]);
@@ -213,7 +242,7 @@ describe('migrations', () => {
 
   test('a running service does not create the schema again in a database that has been emptied [mutant:emptied-database-migrated]', async () => {
     const url = await empty();
-    const store = await openTestStore({ connectionString: url, initialize: { firstKeyHash: '' } });
+    const store = await openTestStore({ connectionString: url, createsSchema: true });
     await migrate(url, 'down', { to: 0 });
     await execute(
       url,

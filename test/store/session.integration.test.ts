@@ -9,10 +9,11 @@ import { migrate, withConnection } from '../../src/store/index.ts';
 import { PROJECTION_CONNECTION } from '../../src/store/tasks/scheduling.ts';
 import { HOSTILE_SETTINGS, hostileDatabase } from '../support/hostile-settings.ts';
 import { WITHOUT_PGBOUNCER } from '../support/pgbouncer.ts';
+import { until } from '../support/polling.ts';
 import { type DedicatedPostgres, execute, NEEDS_SERVER, startDedicatedPostgres } from '../support/postgres.ts';
-import { completed, sampleTask } from '../support/store-samples.ts';
+import { assigned, completed, sampleTask } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { openTestStore } from './support.ts';
+import { eventually, openTestStore } from './support.ts';
 
 const CLUSTER_ID = '11111111-1111-4111-8111-111111111111';
 const METADATA = { note: "证明 \\ ' é" };
@@ -21,7 +22,7 @@ const METADATA = { note: "证明 \\ ' é" };
 async function completeTask(connectionString: string): Promise<void> {
   const store = await openTestStore({
     connectionString,
-    initialize: { firstKeyHash: '' },
+    createsSchema: true,
     startsWithoutDatabase: true,
   });
   try {
@@ -75,6 +76,10 @@ describe('default settings', NEEDS_SERVER, () => {
     await migrate(database, 'down', { to: 0 });
     await restoreDatabase({ ...options, pgDumpMajor: Number.parseInt(pgDumpVersion, 10), replace: true });
     assert.deepEqual(await readTasks(), tasks);
+    const unguarded = `SELECT relname FROM pg_class WHERE relnamespace = 'zkraft'::regnamespace AND relkind = 'r'
+      AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgname = relname || '_check_role' AND tgenabled = 'R')`;
+    const { rows } = await withConnection(database, 'testing', (_, client) => client.query(unguarded));
+    assert.deepEqual(rows, [{ relname: 'schema_migrations' }], 'each table needs its trigger against the replica role');
   });
 
   /** Checks that a service and a migration are refused with the setting's name, and runs the remedy's SQL. */
@@ -98,6 +103,38 @@ describe('default settings', NEEDS_SERVER, () => {
       await completeTask(url);
     });
   }
+
+  test('open connections cannot write while a reload has set the replica role, so no input is left behind', async (t) => {
+    const url = await postgres.createDatabase();
+    const store = await openTestStore({ connectionString: url });
+    const observer = new Client(url);
+    await observer.connect();
+    const setRole = async (role: string): Promise<void> => {
+      await observer.query(`ALTER SYSTEM SET session_replication_role = ${role}`);
+      await observer.query('SELECT pg_reload_conf()');
+      await until(
+        async () => (await observer.query('SHOW session_replication_role')).rows[0]?.session_replication_role === role,
+      );
+    };
+    t.after(async () => {
+      await setRole('origin');
+      await Promise.all([observer.end(), store.close()]);
+    });
+    const { task } = await store.tasks.insert(sampleTask('replica'));
+    const claim = await store.scheduling.claimCluster(CLUSTER_ID);
+    assert.ok(await store.scheduling.project(claim, 0, 1, [assigned(task.id, 1)]));
+    const complete = () => store.scheduling.project(claim, 1, 2, [completed(task.id, 2)]);
+
+    await setRole('replica');
+    // A manual repair chooses the role for its own session. The server accepts this connection only after it has told all
+    // others to reload.
+    await execute(url, 'SET session_replication_role = replica; UPDATE tasks SET priority = priority');
+    await assert.rejects(complete(), { message: /session_replication_role is replica/ });
+
+    await setRole('origin');
+    await eventually(async () => assert.ok(await complete()));
+    assert.equal((await observer.query('SELECT FROM zkraft.task_inputs WHERE ciphertext IS NOT NULL')).rowCount, 0);
+  });
 
   test('an encoding other than UTF8 is refused, with a remedy that works', async () => {
     const urlOf = (name: string) => postgres.connectionString().replace('@/zkraft?', `@/${name}?`);

@@ -121,6 +121,7 @@ spec:
               "tls.key_file" "/etc/zkraft/keys/grpc.key"
               "tls.ca_file" "/etc/zkraft/keys/grpc-ca.crt"
               "worker.token_file" "/etc/zkraft/keys/worker-token"
+              "auth.first_key_sha256_file" "/etc/zkraft/tokens/api-key.sha256"
               "metrics.host" "0.0.0.0" }}
             {{- include "zkraft.env" (dict "root" . "fixed" $fixed "own" $values.settings "path" "coordinator.settings") | indent 12 }}
             {{- range $values.extraEnv }}
@@ -138,6 +139,7 @@ spec:
           volumeMounts:
             - { name: raft, mountPath: /var/lib/zkp/raft }
             {{- include "zkraft.databaseMounts" $this | nindent 12 }}
+            - { name: tokens, mountPath: /etc/zkraft/tokens, readOnly: true }
             # Mount files individually, so that each container sees only its own private keys.
             {{- range $file, $key := dict
               "worker-token" "worker-token" "worker-ca.crt" "grpc-worker-ca.crt" "worker-ca.key" "grpc-worker-ca.key"
@@ -149,6 +151,8 @@ spec:
         {{- include "zkraft.databaseVolumes" $this | nindent 8 }}
         - name: keys
           secret: { secretName: coordinator-keys, defaultMode: 0440 }
+        - name: tokens
+          secret: { secretName: gateway-tokens, defaultMode: 0440, items: [{ key: api-key.sha256, path: api-key.sha256 }] }
   volumeClaimTemplates:
     - metadata: { name: raft }
       spec: {{- include "zkraft.claim" (list . $values.storageGiB) | nindent 8 }}

@@ -85,7 +85,6 @@ spec:
               "server.port" 8080
               "server.private_network" true
               "auth.mode" "keys"
-              "auth.first_key_sha256_file" "/etc/zkraft/tokens/api-key.sha256"
               "metrics.token_file" "/etc/zkraft/tokens/metrics-token"
               "circuits.allow_single_party_keys" .Values.allowSinglePartyKeys }}
             {{- if .Values.ingress.enabled }}{{ $_ := set $fixed "server.trust_proxy" .Values.ingress.proxyRanges }}{{ end }}
@@ -106,7 +105,7 @@ spec:
       volumes:
         {{- include "zkraft.databaseVolumes" $this | nindent 8 }}
         - name: tokens
-          secret: { secretName: gateway-tokens, defaultMode: 0440 }
+          secret: { secretName: gateway-tokens, defaultMode: 0440, items: [{ key: metrics-token, path: metrics-token }] }
         - name: tmp
           emptyDir: { sizeLimit: {{ add 4096 (mul 2 $quotaMiB) }}Mi }
 {{- end }}

@@ -14,7 +14,7 @@ export const coordinator = serviceCommand({
     'coordinator.raft.peers',
     'database.url',
   ],
-  sections: ['coordinator', 'database', 'encryption', 's3', 'tls', 'worker.token', 'zkp'],
+  sections: ['coordinator', 'database', 'encryption', 's3', 'tls', 'worker.token', 'auth.first_key_sha256', 'zkp'],
   examples: [
     [
       'DATABASE_URL=postgres://... ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 coordinator --coordinator-raft-raft-dir ./raft',

@@ -38,6 +38,7 @@ export interface RaftNodeOptions {
   readonly storage: NodeStorage;
   /** Whether to create a new cluster. Ignored if the node has a log or one of `peers` belongs to a cluster. */
   readonly bootstrap: boolean;
+  readonly beforeBootstrap?: (() => Promise<void>) | undefined;
   readonly peers?: readonly ListedPeer[];
   readonly connect: ConnectTransport;
   readonly heartbeatTimeoutMs: number;
@@ -179,7 +180,8 @@ export class NodeLifecycle<Result> implements TransportHost {
 
   /** Creates the log of a new cluster in which this node is the only voter. */
   async #bootstrap(): Promise<OpenStorage> {
-    const { storage, logger, name } = this.#options;
+    const { storage, logger, name, beforeBootstrap } = this.#options;
+    if (beforeBootstrap) await beforeBootstrap();
     const clusterId = randomUUID();
     const { nodeId } = this.#incarnation;
     this.#storage = await storage.create(clusterId, this.#incarnation, { ...EMPTY_CONF_STATE, voters: [nodeId] });

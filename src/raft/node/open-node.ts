@@ -43,6 +43,8 @@ export interface OpenNodeOptions extends NodeTuning {
    */
   readonly hostVersion?: number;
   readonly bootstrap?: boolean;
+  /** Awaited before this node creates a new cluster. It is not called if the node has a log or joins a cluster. */
+  readonly beforeBootstrap?: (() => Promise<void>) | undefined;
   /**
    * Nodes that should form the cluster; the list may include this node. The leader adds each listed node that does not
    * belong to a cluster yet.
@@ -94,6 +96,7 @@ export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
     // The snapshot store checks free space itself. For log entries, the driver performs the check.
     storage: new DirectoryStorage({ dir, nodeName: name, stallWatch: stall, ...(freeSpace && { freeSpace }) }),
     bootstrap: options.bootstrap ?? false,
+    beforeBootstrap: options.beforeBootstrap,
     peers: options.peers ?? [],
     connect: options.connect,
     heartbeatTimeoutMs,

@@ -9,7 +9,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { SCOPES, type Scope, sha256, ZkraftError } from '../../common/index.ts';
 import { type AuditContext, auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
-import { param, type Run, sql } from '../sql.ts';
+import { param, sql } from '../sql.ts';
 
 /**
  * API key format: `zkr_` followed by 32 bytes in base64url. The fixed format makes leaked keys recognizable and
@@ -56,22 +56,6 @@ export function newApiKey(): { key: string; hash: Uint8Array } {
   return { key, hash: sha256(key) };
 }
 
-/** Stores the key of `auth.first_key_sha256`, unless the database has it, even as a revoked key. */
-export async function storeFirstKey(run: Run, hashHex: string): Promise<void> {
-  // Read first, so that a service can also start while the database is read-only.
-  const existing = await run(sql`SELECT FROM api_keys WHERE hash = decode(${hashHex}, 'hex')`);
-  if (existing.length > 0) return;
-  await run(sql`
-    WITH created AS (
-      INSERT INTO api_keys (id, name, hash, scopes, is_first)
-      VALUES (${randomUUID()}, 'operator', decode(${hashHex}, 'hex'), '{admin,access}', true)
-      ON CONFLICT (hash) DO NOTHING RETURNING *
-    )
-    INSERT INTO audit (actor, action, target, request_id, detail)
-    SELECT 'auth.first_key_sha256', 'key.create', id::text, 'startup', jsonb_build_object('name', name, 'scopes', scopes)
-    FROM created`);
-}
-
 /** Storage for the gateway's API keys. All times come from the database's clock. */
 export class ApiKeyStore {
   readonly #database: Database;
@@ -96,6 +80,21 @@ export class ApiKeyStore {
     );
     if (!row) throw new ZkraftError('internal', 'the database did not return the new API key');
     return row;
+  }
+
+  /** Stores the key of `auth.first_key_sha256`, unless the database has it, even as a revoked key. */
+  async createFirst(hashHex: string): Promise<void> {
+    const statement = sql`
+      WITH created AS (
+        INSERT INTO api_keys (id, name, hash, scopes, is_first)
+        VALUES (${randomUUID()}, 'operator', decode(${hashHex}, 'hex'), '{admin,access}', true)
+        ON CONFLICT (hash) DO NOTHING RETURNING *
+      )
+      INSERT INTO audit (actor, action, target, request_id, detail)
+      SELECT 'auth.first_key_sha256', 'key.create', id::text, 'startup', jsonb_build_object('name', name, 'scopes', scopes)
+      FROM created`;
+    await this.#database.query('storing the first API key', statement);
+    await this.#database.awaitStandby();
   }
 
   /** Returns whether an owner has no stored key, circuit or tree. The owner of a static key can have the last two. */
