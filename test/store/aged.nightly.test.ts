@@ -201,6 +201,9 @@ async function requestsByRoute(): Promise<Record<string, string[]>> {
       ...circuits.map((filter) => `${filter}&order=oldest&include=result`),
     ),
     '/tasks/{id}': [task, await firstOf('tasks', `status = 'pending'`), ...batches].map((id) => `/tasks/${id}`),
+    '/tasks/by-key': [
+      `/tasks/by-key?idempotency_key=${await scalar(`SELECT key FROM idempotency_keys WHERE owner = 'big' LIMIT 1`)}`,
+    ],
     '/tasks/{id}/results': batches.map((id) => `/tasks/${id}/results`),
     '/tasks/{id}/calldata': [`/tasks/${task}/calldata`],
     '/tasks/{id}/history': [`/tasks/${task}/history`],

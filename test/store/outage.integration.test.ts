@@ -90,8 +90,7 @@ describe('database outages', () => {
       ),
     );
     assert.ok(service && lost);
-    const initialize = { firstKeyHash: '' };
-    const founder = await openTestStore({ connectionString: fresh, startsWithoutDatabase: true, initialize });
+    const founder = await openTestStore({ connectionString: fresh, startsWithoutDatabase: true, createsSchema: true });
     await assert.rejects(service.ping(), unavailable);
     await postgres.restart();
     await eventually(() => service.ping());

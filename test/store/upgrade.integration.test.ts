@@ -255,13 +255,12 @@ for (const [kind, create] of Object.entries(unreleased)) {
   test(`a database with ${kind} is refused as unreleased, and is not changed`, NEEDS_SERVER, async () => {
     const url = await create();
     const before = await pgDump(url);
-    const initialize = { firstKeyHash: sha256Hex('key') };
     for (const open of [
       () => migrate(url, 'status'),
       () => migrate(url, 'up'),
       () => migrate(url, 'down', { to: 0 }),
       () => openTestStore({ connectionString: url }),
-      () => openTestStore({ connectionString: url, startsWithoutDatabase: true, initialize }),
+      () => openTestStore({ connectionString: url, startsWithoutDatabase: true, createsSchema: true }),
       async () => restore(await backUp(await rc4()), url),
     ]) {
       await assert.rejects(

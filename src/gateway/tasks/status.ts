@@ -15,7 +15,7 @@ export interface StatusDependencies extends LongPollDependencies, SubmissionDepe
 }
 
 /** A request whose query can have the parameter `wait`. */
-export type WaitingRequest = FastifyRequest & { query: { wait?: string } };
+export type WaitingRequest = FastifyRequest & { query: object & { wait?: string } };
 
 /** Describes a task or batch once it has finished, or the request's `wait` has passed. Returns undefined for an unknown ID. */
 export async function readStatus(
