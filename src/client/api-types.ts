@@ -2523,7 +2523,7 @@ export interface WebhookSettings {
    * total; the values are stored encrypted and never returned, and a change replaces all headers.
    */
   headers?: Readonly<Record<string, string>>;
-  /** Allows an http:// URL beyond loopback. */
+  /** Allows headers or a query with an http:// URL beyond loopback. */
   allow_plaintext?: boolean;
   /** The event types to deliver; by default, all task.* and batch.* types. */
   event_types?: readonly EventType[];
@@ -2660,7 +2660,7 @@ export interface WebhookChanges {
    * total; the values are stored encrypted and never returned, and a change replaces all headers.
    */
   headers?: Readonly<Record<string, string>>;
-  /** Allows an http:// URL beyond loopback. */
+  /** Allows headers or a query with an http:// URL beyond loopback. */
   allow_plaintext?: boolean;
   /** The event types to deliver; by default, all task.* and batch.* types. */
   event_types?: readonly EventType[];

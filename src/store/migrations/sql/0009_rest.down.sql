@@ -1,1 +1,0 @@
-DROP FUNCTION zkraft_reject_replica_role CASCADE;
