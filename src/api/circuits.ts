@@ -82,7 +82,7 @@ export const listQuery = Type.Object(
 
 export const activateBody = Type.Object(
   {
-    expected_default: Type.Optional(
+    expected_default: guard(
       version('; if a third version has become the default in its place, the activation fails with circuit_in_use'),
     ),
   },

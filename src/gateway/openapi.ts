@@ -52,12 +52,14 @@ const ERROR_RESPONSE = Type.Object(
 
 /** Adds `/openapi.json` (OpenAPI 3.1), generated from the schemas of all routes added after this call. */
 export async function addOpenApiRoute(app: HttpServer, mode: Settings['auth.mode']): Promise<void> {
+  // The generator marks every body as required.
+  const optionalBodies = new Set<string | undefined>();
   await app.register(swagger, {
-    transform: ({ schema, url, route }) => ({
-      schema: documentScope(documentMetadataFilter(schema), route.config),
-      url,
-    }),
-    transformObject: (generated) => withComponents(Reflect.get(generated, 'openapiObject')),
+    transform: ({ schema, url, route }) => {
+      if (route.config?.isBodyOptional) optionalBodies.add(schema.operationId);
+      return { schema: documentScope(documentMetadataFilter(schema), route.config), url };
+    },
+    transformObject: (generated) => withComponents(Reflect.get(generated, 'openapiObject'), optionalBodies),
     openapi: {
       openapi: '3.1.0',
       info: {
@@ -119,11 +121,13 @@ function documentScope(schema: FastifySchema, { scope }: FastifyContextConfig = 
 }
 
 /** Returns the document with its named schemas, parameters and error responses in `components`. */
-function withComponents(document: Document): object {
+function withComponents(document: Document, optionalBodies: ReadonlySet<string | undefined>): object {
   const components = new Components();
   // No route has this schema, but the event stream and webhooks send such objects.
   components.schema(taskEvent as unknown as Schema);
-  const paths = mapValues(document.paths, (methods) => mapValues(methods, (one) => components.operation(one)));
+  const paths = mapValues(document.paths, (methods) =>
+    mapValues(methods, (one) => components.operation(one, optionalBodies.has(one.operationId))),
+  );
   const { schemas, parameters, responses } = components;
   return { ...document, paths, components: { ...document.components, schemas, parameters, responses } };
 }
@@ -139,7 +143,7 @@ class Components {
   readonly parameters: Record<string, object> = {};
   readonly responses: Record<string, object> = {};
 
-  operation(operation: Operation): object {
+  operation(operation: Operation, isBodyOptional: boolean): object {
     const { operationId, parameters, requestBody, responses } = operation;
     const name = pascalCase(operationId);
     // Some generators reject a text body. If a route also accepts JSON, only its description mentions the text.
@@ -154,6 +158,7 @@ class Components {
       ),
       requestBody: requestBody && {
         ...requestBody,
+        required: !isBodyOptional,
         content: this.#content(json ? { [JSON_TYPE]: json } : requestBody.content, `${name}Body`),
       },
       responses: mapValues(responses, (response, status) =>
