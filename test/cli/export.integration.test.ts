@@ -150,6 +150,8 @@ test('a start that reaches back to expired tasks fails, and the start that the e
     assert.deepEqual([code, stdout, /--since (\S+Z)/.exec(stderr)?.[1]], [2, '', at(2)]);
   }
   assert.ok(!readdirSync(dir).includes('month.csv'));
+  const expired = await cli(`tasks export --since ${at(0)} --until ${at(2)}`);
+  assert.deepEqual([expired.code, expired.stderr.includes('--since')], [2, false]);
   assert.equal(linesOf(succeeded(await cli(`tasks export --since ${at(2)}`)).stdout).length, 3);
   const allowed = succeeded(await cli(`tasks export --since ${at(0)} --allow-incomplete --out rest --json`)).json();
   assert.deepEqual([allowed.exported, allowed.complete_from], [3, at(2)]);

@@ -166,7 +166,12 @@ describe('a sync that keeps positions', () => {
       assert.equal(confirmed, commands[choice]);
       const { stdout } = succeeded(await call(confirmed as string));
       assert.equal(await contentsOf(id), expected);
-      succeeded(await call(/To undo the sync: zkraft (.*)/.exec(stdout)?.[1] as string));
+      const undo = /To undo the sync: zkraft (.*)/.exec(stdout)?.[1] as string;
+      // Its --yes must not cover a later change.
+      await client.appendLeaves(id, [9n]);
+      assert.match((await call(undo)).stderr, /\[tree_version_conflict\]/);
+      await client.truncateTree(id, 1);
+      succeeded(await call(undo));
       assert.equal(await contentsOf(id), '1,2');
     }
   });
@@ -505,6 +510,12 @@ describe('the rules of an import', () => {
       const { tree } = await client.importLeaves(emptied, rows, { sync: true, rowLength });
       assert.deepEqual([tree.row_length, tree.sync_base], [rowLength, undefined]);
     }
+  });
+
+  it('an import does not end a sync that has only replaced the row length', async () => {
+    const id = await create([1n], { rowLength: 3 });
+    await client.updateLeaves(id, [], { syncing: true, row_length: 2 });
+    await assert.rejects(client.importLeaves(id, [2n], { start: 1, rowLength: 2 }), { code: 'tree_syncing' });
   });
 
   it('an array or an iterable with a wrong checksum is refused', async () => {

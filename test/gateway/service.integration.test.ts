@@ -440,6 +440,7 @@ const ROUTES = [
   'post /api/v1/trees',
   'post /api/v1/trees/{id}/leaves',
   'post /api/v1/trees/{id}/lookup',
+  'post /api/v1/trees/{id}/preview',
   'post /api/v1/trees/{id}/rollback',
   'post /api/v1/trees/{id}/truncate',
   'post /api/v1/uploads',
@@ -496,9 +497,9 @@ describe('the OpenAPI document', () => {
     assert.ok(schemas.size > 30);
   });
 
-  test('the OpenAPI document is below 330 KB, and defines each named schema once', async () => {
+  test('the OpenAPI document is below 345 KB, and defines each named schema once', async () => {
     const text = await (await fetch(`${fixture.gateway.url}/openapi.json`)).text();
-    assert.ok(Buffer.byteLength(text) < 330_000, `${Buffer.byteLength(text)} bytes`);
+    assert.ok(Buffer.byteLength(text) < 345_000, `${Buffer.byteLength(text)} bytes`);
     assert.doesNotMatch(JSON.stringify([served.paths, served.components]), /"title":/);
     assert.doesNotMatch(JSON.stringify(served.paths), /"properties":/);
     const body = (path: string) => served.paths[path].post.responses[202].content['application/json'].schema;

@@ -210,7 +210,9 @@ describe('the rules of a change', () => {
     const replace = (syncing: boolean) =>
       client.updateLeaves(id, [{ leaf_index: 0, leaf: 6n }], { syncing, row_length: 3 });
     await assert.rejects(replace(false), undeclared);
-    assert.equal((await client.updateLeaves(id, [], nextStep(await replace(true), false))).row_length, 3);
+    const step = nextStep(await replace(true), false);
+    await assert.rejects(client.rollbackTree(id, step.sync_base as number, { row_length: 4 }), undeclared);
+    assert.equal((await client.updateLeaves(id, [], step)).row_length, 3);
     assert.equal((await client.removeLeaves(id, [0])).member_count, 0);
   });
 

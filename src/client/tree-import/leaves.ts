@@ -240,7 +240,8 @@ function zeroWarning({ zeros }: CheckedLeaves, name: string | undefined, start: 
 async function baseOf(client: TreeClient, tree: Tree, options: ImportOptions): Promise<Tree> {
   const base = await lastComplete(client, tree, options);
   const hasOnlyAppended = tree.sequence - base.sequence === tree.size - base.size;
-  if (!hasOnlyAppended || (options.start ?? 0) > base.size) checkSynced(tree);
+  const keepsRowLength = (base.row_length ?? tree.row_length) === tree.row_length;
+  if (!hasOnlyAppended || !keepsRowLength || (options.start ?? 0) > base.size) checkSynced(tree);
   return base;
 }
 

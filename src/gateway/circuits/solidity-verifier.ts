@@ -54,7 +54,7 @@ export async function solidityVerifier(key: VerificationKey): Promise<string> {
     key.nPublic === 0
       ? 'the circuit has no public signal, and solc cannot compile a verifier without one; add a public input or an output to the circuit'
       : `the circuit has ${key.nPublic} public signals, and a verifier with more than ${SIGNALS_MAX} can exceed the EVM's limit of 24,576 bytes of code; ` +
-          'make the signals private and publish their hash, or use snarkjs zkey export solidityverifier for a chain with a higher limit',
+          'make the signals private and publish their hash, or for a chain with a higher limit, use snarkjs zkey export solidityverifier and declare its verifyProof external',
   );
 }
 

@@ -106,7 +106,7 @@ function checkRows(tree: StoredTree, change: ChangeRequest): void {
   if (change.rows !== undefined) {
     const { length, field } = change.rows;
     checkTreeKind(tree.shape, 'leaves', field);
-    const isStep = change.syncing === true || tree.syncBase !== undefined;
+    const isStep = change.syncing === true || (tree.syncBase !== undefined && change.type !== 'rollback');
     const replacesRows = isStep && (change.type !== 'append' || tree.memberCount === 0);
     if (!replacesRows) checkRowLength(tree.rowLength, length, field);
     return;

@@ -98,7 +98,7 @@ export const exportTasks = gatewayCommand(
           cursor,
         });
         // Tasks can also be deleted during the export, so every page counts.
-        if (page.complete_from !== undefined && mustBeComplete) throw tasksDeleted(page.complete_from);
+        if (page.complete_from !== undefined && mustBeComplete) throw tasksDeleted(page.complete_from, query);
         totals.completeFrom = page.complete_from ?? totals.completeFrom;
         yield* page.tasks;
         cursor = page.next_cursor;
@@ -165,11 +165,14 @@ async function requireLeavesScope({ client }: GatewayContext): Promise<void> {
   });
 }
 
-const tasksDeleted = (completeFrom: string): ZkraftError =>
-  new ZkraftError('tasks_deleted', 'the network has deleted tasks that were submitted in this time range', {
+function tasksDeleted(completeFrom: string, { created_before: end }: TasksQuery): ZkraftError {
+  const hasSafeStart = end === undefined || Date.parse(completeFrom) < Date.parse(end);
+  const problem = `the network has deleted tasks, so this time range is not known to be complete${hasSafeStart ? ` before ${completeFrom}` : ' from any start'}`;
+  return new ZkraftError('tasks_deleted', problem, {
     field: 'since',
-    remedy: `use --since ${completeFrom} or later, or add --allow-incomplete to export the tasks that remain`,
+    remedy: `${hasSafeStart ? `use --since ${completeFrom} or later, or ` : ''}add --allow-incomplete to export the tasks that remain`,
   });
+}
 
 async function findBatch(id: string, { client }: GatewayContext): Promise<TaskOrBatch> {
   const batch = await client.getTask<TaskOrBatch>(await client.resolveTaskId(id));

@@ -223,13 +223,14 @@ function syncAdvice(tree: Tree, sync: SyncResult, keepsPositions: boolean | unde
   const nullifiers = keepsPositions
     ? 'Unchanged rows have kept their indices. A changed row is a new leaf at a new index, and can get a new nullifier.'
     : 'A changed or moved row can claim again if its nullifier depends on its leaf or its index.';
+  // The expected root keeps the command, and its --yes, from undoing later changes too.
   const needsYes = tree.kind === 'sparse' || sync.changed + sync.removed > 0;
   return [
     '',
     'The root has changed. Earlier proofs are valid only for their old root.',
     'Give your verifier the new root, and repeat each zkraft submit job with --restart.',
     ...(tree.kind === 'sparse' ? [] : [nullifiers]),
-    `To undo the sync: ${rollbackCommand(tree, sync.previous_version)}${needsYes ? ' --yes' : ''}`,
+    `To undo the sync: ${rollbackCommand(tree, sync.previous_version)} --expected-root ${tree.root}${needsYes ? ' --yes' : ''}`,
   ];
 }
 

@@ -64,8 +64,8 @@ CREATE TRIGGER tasks_record_deleted AFTER DELETE ON tasks REFERENCING OLD TABLE 
 ALTER TABLE tasks ENABLE ALWAYS TRIGGER tasks_record_deleted;
 
 -- owner_usage has counted every finished task, so it shows the last day on which a task finished that is now missing.
--- Every missing task was submitted before the end of that day. The sums run from each day to the present, because a task
--- that finished just before midnight can be counted on the next day.
+-- Every missing task was submitted before the end of that day. A task that finished just before midnight can be counted on
+-- the next day. If its owner has any missing task, that day then counts as incomplete too, which errs on the safe side.
 INSERT INTO deleted_tasks
 SELECT owner, '-infinity', '-infinity',
   least(now(), (max(day) FILTER (WHERE missing_since > 0) + 1)::timestamp AT TIME ZONE 'UTC' - interval '1 millisecond')
