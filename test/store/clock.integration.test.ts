@@ -41,7 +41,7 @@ async function addRows(name: string): Promise<void> {
   await store.scheduling.project(CLUSTER, 0, 1, rows);
   await client.query(`
     INSERT INTO uploads (id, owner, digest) VALUES (gen_random_uuid(), '${name}', sha256(''));
-    INSERT INTO api_keys (id, name, hash, scopes, expires_at) VALUES (gen_random_uuid(), '${name}', sha256('${name}'), '{read}', now());
+    INSERT INTO api_keys (id, name, hash, scopes, expires_at) VALUES (gen_random_uuid(), '${name}', sha256('${name}'), '{read}', now() + interval '1 s');
     INSERT INTO task_statistics VALUES ('${name}', now(), 1, 0, 0, 0);
     INSERT INTO webhooks VALUES ('${task.id}', '${name}', NULL, NULL, '', '{}', '', false, 0);
     INSERT INTO webhook_deliveries (id, webhook_id, owner, body, status, next_attempt_at, finished_at)
