@@ -243,8 +243,9 @@ const filterTasks: Step = async (tab, { client, items }) => {
   await rows.getByRole('link').first().click();
   await seeStatus(tab, 'Cancelled');
   await tab.see(`order=${MARKUP}`, tab.card('Details'));
-  await client.deleteTask(tagged.task_id);
   await changeWorkers(tab, 'Release', 'Active');
+  // The task's page would get a 404 if it were still open.
+  await client.deleteTask(tagged.task_id);
 };
 
 const killLeader: Step = async (tab, { network, items }) => {
