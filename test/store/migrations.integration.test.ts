@@ -6,7 +6,10 @@ import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
 import { pruneHistory } from '../../src/store/admin/prune.ts';
+import { advisoryLockKey } from '../../src/store/advisory-locks.ts';
 import { migrate, newApiKey, withConnection } from '../../src/store/index.ts';
+import { sql } from '../../src/store/sql.ts';
+import { until } from '../support/polling.ts';
 import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, sampleTask } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -211,6 +214,23 @@ describe('migrations', () => {
       { task_id: pending, expires: false },
       { task_id: failed, expires: true },
     ]);
+  });
+
+  test('a service that starts while another creates the schema waits for it', async () => {
+    const url = await empty();
+    await migrate(url, 'up', { to: 4 });
+    const waiting = `SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`;
+    const started = await withConnection({ connectionString: url }, 'testing', async (run) => {
+      await run(sql`SELECT pg_advisory_lock(${advisoryLockKey('migration')})`);
+      const migrating = migrate(url, 'up');
+      await until(async () => (await execute(url, waiting)).length === 1);
+      const opening = openTestStore({ connectionString: url, createsSchema: true });
+      await Promise.race([opening, until(async () => (await execute(url, waiting)).length === 2)]);
+      return [opening, migrating] as const;
+    });
+    const [store] = await Promise.all(started);
+    await store.close();
   });
 
   test('services that start together create the schema, and the first key is stored once', async () => {

@@ -189,9 +189,12 @@ async function runOne(run: Run, migration: Migration, direction: 'up' | 'down'):
  * the operator, because migrating it can stop the services of the previous release.
  */
 export async function migrateIfEmpty(run: Run, database: DatabaseOptions): Promise<boolean> {
-  if ((await readApplied(run)).length > 0) return false;
-  await migrate(database, 'up');
-  return true;
+  const { length } = await readApplied(run);
+  if (length === 0) await migrate(database, 'up');
+  // The schema may only look older, because another service is still creating it.
+  else if (length < buildMigrations().length)
+    await run(sql`SELECT pg_advisory_xact_lock(${advisoryLockKey('migration')})`);
+  return length === 0;
 }
 
 let cachedMigrations: readonly Migration[] | undefined;
