@@ -166,7 +166,7 @@ async function requireLeavesScope({ client }: GatewayContext): Promise<void> {
 }
 
 function tasksDeleted(completeFrom: string, { created_before: end }: TasksQuery): ZkraftError {
-  const hasSafeStart = end === undefined || Date.parse(completeFrom) < Date.parse(end);
+  const hasSafeStart = end === undefined || new Date(completeFrom) < new Date(end);
   const problem = `the network has deleted tasks, so this time range is not known to be complete${hasSafeStart ? ` before ${completeFrom}` : ' from any start'}`;
   return new ZkraftError('tasks_deleted', problem, {
     field: 'since',
