@@ -101,7 +101,7 @@ export class MerkleTree {
         remedy: 'use SparseMerkleTree',
       });
     }
-    const { leaves, file } = await openOnce(options.leaves, 0);
+    const { leaves, file } = await openOnce(options.leaves, 0, shape);
     const chosen = file ? await shapeFor(file, options, options.signal) : options;
     shape = treeShape(chosen);
     const hasher = options.hasher ?? (await TreeHasher.create({ threads: 0, kernel: options.kernel }));
@@ -188,7 +188,7 @@ export class MerkleTree {
   /** Appends leaves and rehashes only their ancestors. Rejects with the same errors as `build`. */
   append(leaves: Leaves, options: GrowOptions = {}): Promise<void> {
     return this.#enqueue(async () => {
-      const { leaves: opened, file } = await openOnce(leaves, this.leafCount);
+      const { leaves: opened, file } = await openOnce(leaves, this.leafCount, this.shape);
       if (file) checkExportedShape(file, this.shape);
       const hashed = await hashLeaves(opened, this.leafCount, capacityOf(this.shape), { ...this.#hashing, ...options });
       await this.#finishAppend(hashed, file, options.signal);
@@ -234,7 +234,7 @@ export class MerkleTree {
       requireObject(options?.circuits, 'circuits', '{ circuits }, an array of the IDs of transition circuits');
       const changes: LeafChanges[] = [];
       const files: OpenLeaves[] = [];
-      for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`, files));
+      for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`, this.shape, files));
       for (const file of files) checkExportedShape(file, this.shape);
       const { sequence = this.sequence } = options;
       if (!Number.isSafeInteger(sequence) || sequence < this.leafCount) {
@@ -278,9 +278,13 @@ export class MerkleTree {
 }
 
 /** Opens `leaves` if they are a file, and returns that file with a source that does not open it again. */
-async function openOnce(leaves: Leaves, start: number): Promise<{ leaves: Leaves; file?: OpenLeaves }> {
+async function openOnce(
+  leaves: Leaves,
+  start: number,
+  shape: TreeShape,
+): Promise<{ leaves: Leaves; file?: OpenLeaves }> {
   if (!isReader(leaves)) return { leaves };
-  const file = await leaves.open(start);
+  const file = await leaves.open(start, zeroValueOf(shape));
   return { leaves: { open: async () => file }, file };
 }
 
@@ -288,7 +292,7 @@ const checkStatedRoot = (file: OpenLeaves, { shape, root, size }: TreeState): vo
   checkRoot(file, { ...shape, root, size }, undefined);
 
 /** Validates an edit. If it appends a file, adds that to `files`. */
-async function parseEdit(edit: TreeEdit, field: string, files: OpenLeaves[]): Promise<LeafChanges> {
+async function parseEdit(edit: TreeEdit, field: string, shape: TreeShape, files: OpenLeaves[]): Promise<LeafChanges> {
   if (edit?.type === 'update' && Array.isArray(edit.updates)) {
     const updates = edit.updates.map((update, i) => ({
       leafIndex: update?.leafIndex,
@@ -300,7 +304,7 @@ async function parseEdit(edit: TreeEdit, field: string, files: OpenLeaves[]): Pr
     const text = `${field} must have the type "append" and leaves, or the type "update" and an array of updates`;
     throw new ZkraftError('invalid_request', text, { field });
   }
-  const { leaves, file } = await openOnce(edit.leaves, 0);
+  const { leaves, file } = await openOnce(edit.leaves, 0, shape);
   if (file) files.push(file);
   const pieces: Uint8Array[] = [];
   let count = 0;

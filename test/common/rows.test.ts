@@ -148,7 +148,7 @@ describe('readRows', () => {
       ['["987","987",]', '1', /syntax error after element 1/],
       ['["987"] []', '1', /syntax error/],
       ['[[987,987],[987]]', '1', /element 1 has 1 column, but the first row/],
-      ['a,b\n1,2\n987,1,\n1,2\n1,2\n1,2\n', 'a', /line 3 has 3 columns, but the header in line 1 has 2/],
+      ['a,b\n1,2\n987,1,3\n1,2\n1,2\n1,2\n', 'a', /line 3 has 3 columns, but the header in line 1 has 2/],
       ['a,b\n1,"987', 'a', /unclosed quote in line 2/],
       [Buffer.from('PK\x03\x04\xff', 'latin1'), 'a', /looks like a spreadsheet/],
     ] as const) {
@@ -159,6 +159,25 @@ describe('readRows', () => {
 
   it('rejects an endless line', async () => {
     await assert.rejects(read('1'.repeat(2 ** 21), ['1'], {}, 2 ** 16), /characters in line 1/);
+  });
+
+  it('refuses a row of JSON with very many parts before it parses the row, but reads long text and many rows', async () => {
+    const parts = 2 ** 19 + 1;
+    const keys = Array.from({ length: parts }, (_, i) => `"k${i}":1`).join();
+    for (const wrap of [(rows: string) => `[${rows}]`, (rows: string) => `{"rows":[${rows}]}`]) {
+      const fileWith = (unused: string) => wrap(`{"a":1},\n{"a":2,"x":${unused}}`);
+      // The first is not even valid JSON.
+      for (const unused of ['['.repeat(parts), `[${'{},'.repeat(parts)}1]`, `{${keys}}`])
+        await assert.rejects(
+          read(fileWith(unused), ['a'], {}, 2 ** 16),
+          isCodedError('file_invalid', /row with more than .* in line 2/),
+        );
+      assert.deepEqual(await read(fileWith(`["${':['.repeat(parts)}"${',1'.repeat(parts)}]`), ['a'], {}, 2 ** 16), [
+        ['1'],
+        ['2'],
+      ]);
+      assert.equal((await read(wrap(`${'[1],'.repeat(parts)}[1]`), ['1'], {}, 2 ** 16)).length, parts + 1);
+    }
   });
 
   it('rejects a file that changes between two passes', async () => {

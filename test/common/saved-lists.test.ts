@@ -10,9 +10,9 @@ import {
   R,
   RootBuilder,
   readBatchItems,
-  splitRow,
   ZkraftError,
 } from '../../src/common/index.ts';
+import { parsePastedRow } from '../../src/common/inputs/pasted-rows.ts';
 import { fc } from '../support/fast-check.ts';
 import { memoryFile } from '../support/memory-file.ts';
 import { scaled } from '../support/scale.ts';
@@ -180,7 +180,7 @@ describe('a saved list', () => {
     const header = (line: number) => `f.csv: line ${line} was read as the header`;
     for (const [content, options, report, isCertain = false] of [
       ['address\n7\n8', {}, header(1)],
-      [`V1\n0x${'7'.padStart(40, '0')}\n8`, {}, header(1)],
+      [`V1\n0x${'7'.padStart(64, '0')}\n8`, {}, header(1)],
       ['Wallet 2026\n7\n8', {}, header(1)],
       ['c1,c2\n7,1\n8,1', { column: 'C1' }, header(1), true],
       ['a,b,2026\n7,1,x\n8,1,y', { column: 'a' }, header(1), true],
@@ -194,7 +194,17 @@ describe('a saved list', () => {
       ['[List]\n# columns: b, a\nb,a\n1,7\n1,8', { column: 'a' }, `${header(3)}, and line 1 as a title`],
       ['#1,7\n#2,8', { column: 2 }, undefined],
       ['# Team\n# final\n1,7\n1,8', { column: 2 }, undefined],
-      ['a;b,7\nc;d,8', { column: 2 }, undefined],
+      ['a;b,7\nc,8', { column: 2 }, undefined],
+      ['"a;b",7\n"c;d",8', { column: 2 }, undefined],
+      ['tags,a\n1;2,7\n3;4,8', { column: 2 }, header(1)],
+      ['7,1\t\n8,1\t\n', { column: 1 }, undefined],
+      ['7\t\n8\n', {}, undefined],
+      ['"7",\n"8"', {}, undefined],
+      ['id,a,note\n1,7,x,\n2,8,,\n', { column: 'a' }, header(1), true],
+      ['0X7\n0X8', {}, undefined],
+      ['a,b,postal\n7,1,"Bob\n14, High Street, Town"\n8,1,x', { column: 'a' }, header(1), true],
+      ['a,b,note\n7,1,"Done:\n3, 4, 5\n6, 7, 8"\n8,1,x', { column: 'a' }, header(1), true],
+      [`a,note\n0x${'7'.padStart(64, '0')},"Done:\n3,4"\n8,x`, { column: 'a' }, header(1), true],
       ['#####\n# Team\n#####\n7\n#VIP\n#9\n8', {}, undefined],
       ['{"members":["7","8"]}', { column: 1 }, undefined],
     ] as [string, LeafOptions, string | undefined, boolean?][]) {
@@ -218,14 +228,23 @@ describe('a saved list', () => {
       [Buffer.from('\xe9,b\n987,1', 'latin1'), { column: 'é' }, /save the file as UTF-8/],
       [Buffer.from('987\n1', 'utf16le'), {}, /UTF-16/],
       ['987,1\na,b\n2,3', { hashColumns: ['a', 'b'] }, /values in line 1, above its header in line 2/],
-      ['a,b,note\n1,1,987,\n', { column: 'b' }, /line 2 has 4 columns, but the header in line 1 has 3/],
+      ['a,b,note\n1,1,987,\n', { column: 'b' }, /does not have 3 cells in line 2, so its numbers may be/],
+      ['a,b\n1,987,x\n', { column: 'b' }, /line 2 has 3 columns, but the header in line 1 has 2/],
+      ['5,\n1,987\n6\n', {}, /line 2 has 2 columns/],
+      ['1,987,5;6\n2,987,7;8', { column: 2 }, /both at its semicolons and at its commas/],
+      ['Export\n987\t1,5\n987\t2,5', { column: 1 }, /both at its tabs and at its commas/],
+      ['leaf\n987\n""\n2', {}, /line 3: the value is empty/],
+      ['a,b\n987,1\n"",""\n2,2', { column: 'b' }, /line 3: column b is empty/],
+      ['"987"\n""\n"2"', { format: 'jsonl' }, /line 2: the value is empty/],
+      ['a,b,note\n1,5,"tall\n987,600000000000000000000,short"\n', { hashColumns: ['a', 'b'] }, /quote in line 2/],
+      ['{\n"a": 987\n}\n{\n"a": 2\n}', { column: 'a' }, /jq -c/],
       ['amount\n1,987\n2,987', { column: 1 }, /line 2 has 2 columns/],
       [
         'a,b,note\n1,5\n2,1,987\n',
         { column: 'b' },
-        /lacks columns in line 2, so its numbers may be in the wrong columns/,
+        /does not have 3 cells in line 2, so its numbers may be in the wrong columns/,
       ],
-      ['name,id,b,note\nAcme, Inc,7,987\nBob,8,60\n', { column: 'b' }, /lacks columns in line 3, .*see line 2/],
+      ['name,id,b,note\nAcme, Inc,7,987\nBob,8,60\n', { column: 'b' }, /4 cells in line 3, .*see line 2/],
       ['name,a\nann,1\n# bob,987\n', { column: 'a' }, /line 3, which may be a comment or a row/],
       ['0x987,\na,b\n2,3', { hashColumns: ['a', 'b'] }, /values in line 1, above its header/],
       ['0x987\nname,a\nbob,3', { column: 'a' }, /values in line 1, above its header/],
@@ -306,6 +325,7 @@ describe('a saved list', () => {
   });
 
   it('and a pasted row are split in the same way', async () => {
-    for (const text of ['7,8', '7; 8\r\n', '7\t8', '"7","8"']) assert.deepEqual(await splitRow(text), ['7', '8']);
+    for (const text of ['7,8', '7; 8\r\n', '7\t8', '"7","8"'])
+      assert.deepEqual(await parsePastedRow(text, 'row'), [7n, 8n]);
   });
 });

@@ -886,8 +886,13 @@ export const MUTANTS: readonly Mutant[] = [
     id: 'import-order',
     description: 'An import keeps the order of a file whose index column contradicts it.',
     edits: [
-      { file: 'src/common/inputs/leaf-text.ts', find: '(sorter ?? guard)?.finish();', replace: 'sorter?.finish();' },
+      { file: 'src/common/inputs/leaf-text.ts', find: 'isChecked: !options.fileOrder', replace: 'isChecked: false' },
     ],
+  },
+  {
+    id: 'non-address-accepted',
+    description: 'A row of totals in a column of addresses becomes a member.',
+    edits: [{ file: 'src/common/inputs/rows.ts', find: 'return table.check?.onEnd();', replace: 'return;' }],
   },
   {
     id: 'import-two-values',

@@ -64,7 +64,7 @@ import { plainPath } from '../shared/keys/key-files.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
 import { localArtifacts, proverConfig } from '../shared/proofs/local-prover.ts';
 import { PROOF_INFO } from '../shared/proofs/saved-proofs.ts';
-import { entryFlags, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
+import { addressOptionsOf, entryFlags, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { buildSparseTree, leafFinder, provableTree } from '../shared/trees/local-trees.ts';
 import { readKey, readMember } from '../shared/trees/member-flags.ts';
 import { indicesText, removedIndicesError } from '../shared/trees/members.ts';
@@ -437,7 +437,7 @@ async function readLocalItems(argv: Args, file: string, context: CommandContext)
     header: itemHeaderOf(itemOptions),
     onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
     signal,
-    onWarning: (message) => terminal.warn(message),
+    ...addressOptionsOf(argv, terminal),
   });
   const tree = await provableTree(argv, context, proverConfig(argv, terminal).kernel);
   /** For each row, the field that selects its member, and the member's index or leaf. */

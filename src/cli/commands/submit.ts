@@ -307,7 +307,7 @@ async function singleRequests(argv: Args, context: GatewayContext): Promise<Merk
 
 /** Runs or resumes the job for `--rows` or `--items`. Returns the exit code. */
 async function submitJob(
-  { restart, rows, items }: Args,
+  { restart, rows, items, 'allow-non-addresses': allowNonAddresses }: Args,
   context: GatewayContext,
   timeoutMs: number | undefined,
   run: (options: JobOptions) => Promise<JobSummary>,
@@ -322,6 +322,7 @@ async function submitJob(
   const running = run({
     signal,
     hashRows: async (values, arity) => await (await import('../../prover/internal.ts')).hashRows(values, arity),
+    allowNonAddresses,
     onWarning: (message) => terminal.warn(message),
     onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
     onRowFailed: failedRowPrinter(terminal, rows ?? items ?? ''),

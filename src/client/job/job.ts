@@ -96,8 +96,10 @@ export interface JobOptions {
    * written. The gateway sees a row when its batch is submitted, which is at most `batchesMax` batches ahead of the results.
    */
   readonly onRowFailed?: (failure: FailedRow) => void;
-  /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about addresses of the wrong length in the rows. */
+  /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about the file of rows. */
   readonly onWarning?: (message: string) => void;
+  /** Accept other values in a column of `0x` addresses, with a warning. By default they are an error. */
+  readonly allowNonAddresses?: boolean | undefined;
   /**
    * Receives a sentence that names the lines of a file which were read as a header or a title. `isCertain` says that there is
    * only a header, which has the names of the columns that the job uses. Default: a warning, unless `isCertain`.

@@ -8,10 +8,10 @@
 import { createHash, hash } from 'node:crypto';
 import { ZkraftError } from '../../common/core/index.ts';
 import {
+  type AddressOptions,
   bindLeafItems,
   convertRows,
   itemHeaderOf,
-  type OnWarning,
   openRowFile,
   type Row,
   type RowFile,
@@ -46,11 +46,10 @@ export interface Rows<Item> extends RowIndex {
   read(numbers: readonly number[]): AsyncGenerator<{ row: number; item: Item }, void>;
 }
 
-interface CheckOptions {
+interface CheckOptions extends AddressOptions {
   /** The columns that the job uses, which identify the header. Default: those of items. */
   readonly header?: RowOptions;
   readonly signal?: AbortSignal;
-  readonly onWarning?: OnWarning;
   readonly onSkipped?: (report: string, isCertain: boolean) => void;
 }
 
@@ -70,10 +69,10 @@ export async function checkRows<Item>(
   source: RowSource,
   field: string,
   bind: (table: RowTable) => (row: Row) => Item,
-  { header = itemHeaderOf(), signal, onWarning = process.emitWarning, onSkipped }: CheckOptions = {},
+  { header = itemHeaderOf(), signal, onWarning = process.emitWarning, onSkipped, allowNonAddresses }: CheckOptions = {},
 ): Promise<Rows<Item>> {
   const file = typeof source === 'string' ? await openRowFile(source, field) : fileOf(source, field, header);
-  const table = withAddressCheck(await readRows(file, header), onWarning);
+  const table = withAddressCheck(await readRows(file, header), { allowNonAddresses, onWarning });
   if (table.skipped && onSkipped) onSkipped(table.skipped.report, table.skipped.isCertain);
   else if (table.skipped?.isCertain === false) onWarning(table.skipped.report);
   const badFile = (problem: string, remedy?: string) =>

@@ -1,8 +1,14 @@
 /** The errors for a source that does not fit its tree, with remedies in the caller's wording. */
 import { plural, ZkraftError } from '../../common/core/index.ts';
-import { ignoringStated, type OpenLeaves, rollbackCommand, type Wording } from '../../common/inputs/core.ts';
+import {
+  type Advice,
+  ignoringStated,
+  type OpenLeaves,
+  type Rerun,
+  rollbackCommand,
+  type Wording,
+} from '../../common/inputs/core.ts';
 import type { NewTree, Tree } from '../api-types.ts';
-import type { RowChanges } from './comparison.ts';
 
 /** Says why a tree cannot be synced, or returns undefined if it can. */
 export function syncObstacle(tree: Tree | NewTree): string | undefined {
@@ -14,25 +20,34 @@ export function syncObstacle(tree: Tree | NewTree): string | undefined {
 
 export const passing = (flag: string, { pass, option }: Wording): string => `${pass} ${option(flag)}`;
 
-/** Joins sentences, each of which starts in lower case and ends with white space, to a remedy. A final command keeps its line break. */
-const remedyOf = (advice: readonly (string | false | undefined)[]): string =>
-  advice
-    .filter((text) => typeof text === 'string')
-    .map((text, i) => (i === 0 ? text : text.charAt(0).toUpperCase() + text.slice(1)))
-    .join('')
-    .replace(/\. $/, '');
+/** Returns the advice to repeat an import with other options, or undefined if the user's interface lacks them. */
+export function rerunAdvice(purpose: string, options: Rerun, { rerun }: Wording): Advice | undefined {
+  const advice = rerun(options);
+  return advice && { ...advice, text: `${purpose}, ${advice.text}` };
+}
 
-export function syncAdvice(tree: Tree, { rerun }: Wording): string {
+/** Joins advice to a remedy, as sentences. A command stands on a line of its own. */
+export function remedyOf(...advice: (Advice | undefined)[]): string {
+  const given = advice.filter((one) => one !== undefined);
+  const sentences = given.map(({ text, command }, i) => {
+    const sentence = i === 0 ? text : text.charAt(0).toUpperCase() + text.slice(1);
+    if (command !== undefined) return `${sentence}:\n  ${command}\n`;
+    return i < given.length - 1 ? `${sentence}. ` : sentence;
+  });
+  return sentences.join('');
+}
+
+export function syncAdvice(tree: Tree, wording: Wording): Advice | undefined {
   const obstacle = syncObstacle(tree);
+  if (obstacle) return { text: `the tree cannot be synced, because ${obstacle}` };
   const hasRemoved = (tree.member_count ?? tree.size) < tree.size;
-  return obstacle
-    ? `the tree cannot be synced, because ${obstacle}. `
-    : `if the source is the complete list, and the tree should lose whatever it lacks, ${rerun(hasRemoved ? 'sync --keep-positions' : 'sync')}`;
+  const purpose = 'if the source is the complete list, and the tree should lose whatever it lacks';
+  return rerunAdvice(purpose, { mode: 'sync', positions: hasRemoved ? 'keep-positions' : undefined }, wording);
 }
 
 /** Returns the error for a source that does not continue the tree. The likeliest `advice` comes first. */
-export const differs = (problem: string, ...advice: (string | false)[]): ZkraftError =>
-  new ZkraftError('tree_version_conflict', [problem], { field: 'sync', remedy: remedyOf(advice) });
+export const differs = (problem: string, ...advice: (Advice | undefined)[]): ZkraftError =>
+  new ZkraftError('tree_version_conflict', [problem], { field: 'sync', remedy: remedyOf(...advice) });
 
 /** Names a leaf by its place in a file, or else by its position in the source. */
 const nameOf = async (position: number, leaves: OpenLeaves | undefined): Promise<string> =>
@@ -49,14 +64,18 @@ export const otherImport = (tree: Tree, problem: string): ZkraftError =>
   );
 
 /** Returns the error for a sync that would move members, unless the user chooses how it treats their indices. */
-export function movesMembers({ added, changed, moved, removed }: RowChanges, { rerun }: Wording): ZkraftError {
+export function movesMembers(
+  counts: Record<'added' | 'changed' | 'moved' | 'removed', number>,
+  wording: Wording,
+): ZkraftError {
+  const { added, changed, moved, removed } = counts;
   const problem =
     `the order of the source would move ${plural(moved, 'member')} to another index (besides ${added} added, ${changed} changed and ${removed} removed), ` +
     'so nothing was changed. If a nullifier depends on the index, a member that moves can claim again';
-  const remedy = remedyOf([
-    `to keep the index of every member that stays, ${rerun('sync --keep-positions')}`,
-    `to give the tree the order of the source, ${rerun('sync --move-members')}`,
-  ]);
+  const remedy = remedyOf(
+    rerunAdvice('to keep the index of every member that stays', { mode: 'sync', positions: 'keep-positions' }, wording),
+    rerunAdvice('to give the tree the order of the source', { mode: 'sync', positions: 'move-members' }, wording),
+  );
   return new ZkraftError('invalid_request', [problem], { field: 'keepPositions', remedy });
 }
 
@@ -101,19 +120,19 @@ export async function duplicateError(
   for (const duplicate of listed) lines.push(await describe(duplicate));
   if (count > 1) lines.push(`${count} leaves are duplicates`);
 
-  const advice: string[] = [];
+  const advice: (Advice | undefined)[] = [];
   const stored = listed.find(isStored);
   if (stored && base) {
-    advice.push('to add only the new leaves, remove the rows that the tree has. ', syncAdvice(base, wording));
+    advice.push({ text: 'to add only the new leaves, remove the rows that the tree has' }, syncAdvice(base, wording));
     // A source that has a leaf at the same position as the tree is probably the complete list.
     if (stored.first === stored.index - start) advice.reverse();
   }
   if (!listed.every(isStored)) {
-    advice.push('keep one row for each member, or select other columns if these do not identify a member. ');
+    advice.push({ text: 'keep one row for each member, or select other columns if these do not identify a member' });
   }
-  advice.push(`to store a leaf twice, ${passing('allow-duplicates', wording)}. `);
+  advice.push({ text: `to store a leaf twice, ${passing('allow-duplicates', wording)}` });
   const field = `leaves[${(listed[0] as Duplicate).index - start}]`;
-  return new ZkraftError('duplicate_leaf', lines, { field, remedy: remedyOf(advice) });
+  return new ZkraftError('duplicate_leaf', lines, { field, remedy: remedyOf(...advice) });
 }
 
 /** Returns the error for a source that has another leaf at `index` than the `stored` one. */
@@ -134,8 +153,10 @@ export async function leafDiffers(
   const syncing = syncAdvice(tree, wording);
   const appending =
     position === 0
-      ? `to append a source of only new leaves, ${wording.rerun(`start ${tree.size}`)}`
-      : `to add only new leaves, put them in a source of their own and ${passing('start', wording)} ${tree.size}. `;
+      ? rerunAdvice('to append a source of only new leaves', { mode: 'start', start: tree.size }, wording)
+      : {
+          text: `to add only new leaves, put them in a source of their own and ${passing('start', wording)} ${tree.size}`,
+        };
   const looksLikeCorrection = position > 0 && !isRemoved;
   return looksLikeCorrection ? differs(problem, syncing, appending) : differs(problem, appending, syncing);
 }

@@ -14,7 +14,7 @@ import {
 import type { NewTree, Tree } from '../api-types.ts';
 import type { EntryImportOptions, EntryImportResult, TreeClient } from '../types.ts';
 import { checkInteger, hexOf } from '../values.ts';
-import { differs, passing, statedRootError, syncAdvice } from './advice.ts';
+import { differs, passing, rerunAdvice, statedRootError, syncAdvice } from './advice.ts';
 import { syncResult } from './comparison.ts';
 import { confirmImport } from './confirmation.ts';
 import { checkEmptySource, checkMode, findTree, lastComplete, withTree } from './destination.ts';
@@ -169,14 +169,14 @@ async function newEntries(
   const { wording = FLAG_WORDING } = options;
   const diff = await diffEntries(client, tree, entries, false, options).catch(unlessForbidden(undefined));
   if (!diff) {
-    const remedy = `use an API key that has it${wording.canMerge ? `, or ${passing('merge', wording)}` : ''}`;
+    const remedy = `use an API key that has it${wording.rerun({ mode: 'merge' }) ? `, or ${passing('merge', wording)}` : ''}`;
     throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
   }
   const { removed, changed } = diff.changes;
   if (removed + changed === 0) return diff;
   const keys = plural(removed, 'key');
   const problem = `the tree has ${keys} that the source lacks and ${changed} with another value, so nothing was imported`;
-  const merging = wording.canMerge && `to set the source's entries and keep all others, ${wording.rerun('merge')}`;
+  const merging = rerunAdvice("to set the source's entries and keep all others", { mode: 'merge' }, wording);
   const advice = [merging, syncAdvice(tree, wording)];
   const hasMostKeys = 2 * removed < tree.size;
   throw differs(problem, ...(hasMostKeys ? advice.toReversed() : advice));

@@ -24,6 +24,7 @@ import {
   leafDiffers,
   otherImport,
   passing,
+  rerunAdvice,
   statedRootError,
   syncAdvice,
   undeclaredRows,
@@ -127,7 +128,11 @@ async function checkSource(
   options: ImportOptions,
 ): Promise<KnownSource> {
   const { sync, keepPositions, start = 0, wording = FLAG_WORDING } = options;
-  const leaves = isReader(source) ? await source.open(start) : Array.isArray(source) ? openArray(source) : undefined;
+  const leaves = isReader(source)
+    ? await source.open(start, shape.zeroValue)
+    : Array.isArray(source)
+      ? openArray(source)
+      : undefined;
   if (sync && !leaves) {
     const message = 'a sync needs a source that can be validated before the first change';
     throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy: 'pass an array or a LeafFile' });
@@ -318,7 +323,7 @@ async function addLeaves(
     if (later === 0) return;
     const problem = `the tree has ${plural(later, 'more leaf', 'more leaves')} after the source's last leaf`;
     if (tree.sync_base !== undefined) throw otherImport(tree, problem);
-    const keeping = wording.canMerge && `to keep those leaves, ${wording.rerun('merge')}`;
+    const keeping = rerunAdvice('to keep those leaves', { mode: 'merge' }, wording);
     if (!merge) throw differs(problem, keeping, syncAdvice(tree, wording));
   }
 

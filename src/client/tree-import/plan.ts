@@ -7,6 +7,7 @@ import { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
 import {
   type Consent,
   describeConcerns,
+  FLAG_WORDING,
   lacksConsent,
   rollbackCommand,
   type Wording,
@@ -14,6 +15,7 @@ import {
 import type { Tree } from '../api-types.ts';
 import { callOptions } from '../transport/transport.ts';
 import type { CallOptions, ChangeOptions, EntryImportOptions, TreeClient } from '../types.ts';
+import { remedyOf, rerunAdvice } from './advice.ts';
 
 /** Maximum number of times that one change is sent again because another client has changed the tree. */
 const CONFLICTS_MAX = 20;
@@ -166,9 +168,9 @@ export async function runPlan(client: TreeClient, first: Tree, plan: Plan, optio
 }
 
 /** Returns the error for a step that the gateway has refused for lack of consent. Later steps could add to its counts. */
-function unconsented(error: ZkraftError, subject: string, wording: Wording | undefined): ZkraftError {
+function unconsented(error: ZkraftError, subject: string, wording: Wording = FLAG_WORDING): ZkraftError {
   const { code, field, details } = error;
-  const remedy = wording?.consenting ?? 'if you want that, set restore_members and reuse_positions in the options';
+  const remedy = remedyOf(rerunAdvice('to confirm that', { mode: 'consent' }, wording));
   return new ZkraftError(code, [describeConcerns(`a step of ${subject}`, details)], {
     field,
     details,

@@ -1,91 +1,92 @@
 /**
- * Finds Ethereum addresses that may have lost or gained a digit. Each is still a valid field element, and a column need not
- * hold addresses, so the result is a warning. It quotes no value.
+ * Checks that a column of Ethereum addresses holds nothing else. A mistyped address, the numbered header of pandas and a
+ * row of totals are all valid field elements, so no other check notices them. Errors quote no value.
  */
-import { columnLabel, type Row, type RowTable } from './rows.ts';
+import { ZkraftError } from '../core/errors.ts';
+import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
+import { ADDRESS, countsColumns } from './cell-kinds.ts';
+import { columnLabel, ERRORS_MAX, type Row, type RowTable } from './rows.ts';
+import { FLAG_WORDING, type Wording } from './wording.ts';
 
-const ADDRESS_DIGITS = 40;
-/** Hexadecimal numbers of about the length of an address. */
-const NEAR_ADDRESS = /^0x[0-9a-fA-F]{36,44}$/;
-const ROWS_LISTED_MAX = 5;
+/** An address in decimal, as an export writes it, has 31 to 49 digits. Amounts have fewer, and hashes more. */
+const DECIMAL_ADDRESS = /^\d{31,49}$/;
 
-export type OnWarning = (message: string) => void;
+export interface AddressOptions {
+  /** Accept other values in a column of `0x` addresses, with a warning. By default they are an error. */
+  readonly allowNonAddresses?: boolean | undefined;
+  /**
+   * Called after the first pass over the file with each doubt about it. It can throw to stop an import before the first
+   * change. Default for a `LeafFile` or an `EntryFile`: `process.emitWarning`.
+   */
+  readonly onWarning?: ((message: string) => void) | undefined;
+  /** @internal */
+  readonly wording?: Wording;
+}
 
-/** The values of one column that have the same fault. */
-class Suspects {
-  count = 0;
-  readonly #places: string[] = [];
-
-  add(table: RowTable, row: Row): void {
-    this.count += 1;
-    if (this.count <= ROWS_LISTED_MAX) this.#places.push(table.locate(row));
-  }
-
-  toString(): string {
-    const more = this.count - this.#places.length;
-    return `${this.#places.join(' and ')}${more > 0 ? ` and ${more} more` : ''}`;
-  }
+/** The values of a column, or of one position in its arrays, that are not zero values. `others` are the first rows without an address. */
+interface Tally {
+  values: number;
+  addresses: number;
+  readonly others: Row[];
 }
 
 /**
- * Returns a view of a table that checks the columns which are selected through it. At the end of its first complete
- * pass, it reports them, and the comments that may be members, to `onWarning`.
- *
- * An address has 40 hexadecimal digits, so a value with a few more or fewer may be mistyped. Such values are reported
- * only in a column of addresses, which is one where at least half of the values have exactly 40 digits.
+ * Returns a view of a table that checks the columns which are selected through it, when `convertRows` first completes a pass.
+ * A column holds addresses if at least half of its values do, not counting 0 and the `zeros` of the tree. The view also warns
+ * of comments that may be members.
  */
-export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefined): RowTable {
-  if (onWarning === undefined) return table;
-  const selected = new Map<string, (row: Row) => unknown>();
-  let isChecked = false;
-  return {
-    ...table,
-    column(selector, user) {
-      const read = table.column(selector, user);
-      selected.set(columnLabel(table, String(selector)), read);
-      return read;
-    },
-    async *batches(onRead) {
-      if (isChecked) return yield* table.batches(onRead);
-      const columns = [...selected].map(([name, read]) => ({
-        name,
-        read,
-        values: 0,
-        addresses: 0,
-        lengths: new Suspects(),
-      }));
-      for await (const rows of table.batches(onRead)) {
-        // The caller comes first, because it reports a malformed row in its own terms.
-        yield rows;
-        for (const column of columns) {
-          for (const row of rows) {
-            const cell = column.read(row);
-            for (const value of Array.isArray(cell) ? cell : [cell]) {
-              column.values += 1;
-              if (typeof value !== 'string' || !NEAR_ADDRESS.test(value)) continue;
-              if (value.length === 2 + ADDRESS_DIGITS) column.addresses += 1;
-              else column.lengths.add(table, row);
-            }
-          }
-        }
+export function withAddressCheck(table: RowTable, options: AddressOptions, ...zeros: (bigint | undefined)[]): RowTable {
+  const { allowNonAddresses, onWarning, wording: { option, pass } = FLAG_WORDING } = options;
+  const numerals = zeros.flatMap((zero) => (zero ? [zero, `0x0*${zero.toString(16)}`] : []));
+  const zero = new RegExp(`^(?:${['(?:0x)?0+', ...numerals].join('|')})$`, 'i');
+  const columns = new Map<string, { read: (row: Row) => unknown; tallies: Tally[] }>();
+  /** The number of rows that have been counted, so that a repeated pass counts none twice. */
+  let counted = 0;
+
+  function count(tallies: Tally[], at: number, value: unknown, row: Row): void {
+    // The first name in the header of pandas is not an empty position.
+    if (typeof value !== 'string' || (zero.test(value) && !(row.number === 0 && countsColumns(row.value)))) return;
+    tallies[at] ??= { values: 0, addresses: 0, others: [] };
+    const tally = tallies[at];
+    tally.values += 1;
+    if (ADDRESS.test(value)) tally.addresses += 1;
+    else if (tally.others.length <= ERRORS_MAX && !DECIMAL_ADDRESS.test(value)) tally.others.push(row);
+  }
+
+  function onRows(rows: readonly Row[]): void {
+    if ((rows[0]?.number ?? 0) < counted) return;
+    counted += rows.length;
+    for (const { read, tallies } of columns.values()) {
+      for (const row of rows) {
+        const cell = read(row);
+        if (!Array.isArray(cell)) count(tallies, 0, cell, row);
+        else for (const [at, value] of cell.slice(0, POSEIDON_INPUTS_MAX).entries()) count(tallies, at, value, row);
       }
-      isChecked = true;
-      const [first, ...others] = table.commentedOut;
-      if (first !== undefined) {
-        const more = others.length > 0 ? `, and so were others, such as line ${others.join(', ')}` : '';
-        onWarning(
-          `${table.locate({ value: '', number: 0, line: first })} has a value after its #, and was skipped as a comment${more}`,
-        );
-      }
-      const problems: string[] = [];
-      for (const { name, values, addresses, lengths } of columns) {
-        const isAddressColumn = 2 * addresses >= values;
-        if (lengths.count > 0 && isAddressColumn) {
-          problems.push(`column ${name} has ${ADDRESS_DIGITS} hexadecimal digits in other rows, but not in ${lengths}`);
-        }
-      }
-      if (problems.length === 0) return;
-      onWarning(`an address may be mistyped: ${problems.join('; ')}. Check it before you use the root or the proofs.`);
-    },
-  };
+    }
+  }
+
+  function onEnd(): void {
+    if (counted === Number.POSITIVE_INFINITY) return;
+    for (const [name, { tallies }] of columns) {
+      const others = tallies.find((tally) => tally?.others[0] && 2 * tally.addresses >= tally.values)?.others;
+      if (others === undefined) continue;
+      const places = others.map((row, i) => (i < ERRORS_MAX ? table.locate(row) : 'later rows')).join(' and ');
+      const problem = `column ${name} holds addresses (0x and 40 hexadecimal digits), but not in ${places}`;
+      const remedy = `correct the address, or delete the row if it is a header or a total; if the value is right, ${pass} ${option('allow-non-addresses')}`;
+      if (!allowNonAddresses) throw new ZkraftError('file_invalid', problem, { field: 'allow-non-addresses', remedy });
+      onWarning?.(problem);
+    }
+    const [line, ...later] = table.commentedOut;
+    const more = later.length > 0 ? `, and so were others, such as line ${later.join(', ')}` : '';
+    const comment = `has a value after its #, and was skipped as a comment${more}`;
+    if (line !== undefined) onWarning?.(`${table.locate({ number: 0, line })} ${comment}`);
+    counted = Number.POSITIVE_INFINITY;
+  }
+
+  function column(selector: string | number, user: string): (row: Row) => unknown {
+    const read = table.column(selector, user);
+    columns.set(columnLabel(table, String(selector)), { read, tallies: [] });
+    return read;
+  }
+  return { ...table, column, check: { onRows, onEnd } };
 }

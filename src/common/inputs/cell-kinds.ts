@@ -1,5 +1,7 @@
 /** Tells from the text of a cell or a line what its author may have meant: a value, a missing value or a comment. */
 
+export const ADDRESS = /^0x[0-9a-f]{40}$/i;
+
 /** The errors of spreadsheet formulas: `#N/A`, `#REF!`, `#NAME?` and their translations. */
 const FORMULA_ERROR =
   /^#([Nn]\/[Aa]\b.*|[¡¿]?\p{Lu}\S*[!?]|\p{Lu}+\/\p{Lu}+|NV|YOK|HIÁNYZIK|NEDOSTUPNÝ|NENÍ_K_DISPOZICI|GETTING_DATA|ERROR|Error)$/u;
@@ -27,8 +29,12 @@ export const isValueLike = (cell: string): boolean =>
   (!/\s/.test(cell) && /0x[0-9a-f]{8}|[0-9a-z]{32}|.@[^@.]+\.\w/i.test(cell)) ||
   isEnsName(cell);
 
-/** Whether a line has only separators, empty quotes and white space. */
-export const isEmptyLine = (line: string): boolean => /^[\s,;]*$/.test(line.replaceAll('""', ''));
+/** Whether a line has only separators and white space. */
+export const isEmptyLine = (line: string): boolean => /^[\s,;]*$/.test(line);
+
+/** Whether a row is 0, 1 and so on, as the header that pandas writes for columns without names is. */
+export const countsColumns = (cells: unknown): boolean =>
+  Array.isArray(cells) && cells.length > 1 && cells.every((cell, i) => cell === String(i));
 
 /**
  * Whether a trimmed line is a comment. In a table, a row can begin with `#` too, so a comment that holds the `delimiter`

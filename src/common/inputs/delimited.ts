@@ -4,6 +4,8 @@ import { invalid, linesOf, type OnRead, type ParsedRow, ROW_CHARS_MAX, type RowF
 
 /** In order of preference. A comma comes last, because it also occurs inside numbers. */
 export const DELIMITERS = ['\t', ';', ','];
+/** A longer number is an address or a hash. */
+const AMOUNT_DIGITS_MAX = 30;
 
 /** Splits each record into its cells, without the white space around them. A record with broken quotes gives undefined. */
 export async function splitRecords(records: readonly string[], delimiter: string): Promise<(string[] | undefined)[]> {
@@ -36,13 +38,6 @@ export function hasOddQuotes(text: string): boolean {
   return isOdd;
 }
 
-/** Splits one line that a user typed or pasted into cells. Broken quotes stay in the cells. */
-export async function splitRow(text: string): Promise<string[]> {
-  const unquoted = text.trim().replaceAll(/"[^"]*"/g, '');
-  const delimiter = DELIMITERS.find((candidate) => unquoted.includes(candidate)) ?? ',';
-  return (await splitRecords([text.trim()], delimiter))[0] ?? text.split(delimiter);
-}
-
 /** How the lines of a file become rows. */
 export interface Dialect {
   /** Undefined in a plain list, whose rows are strings. */
@@ -51,7 +46,7 @@ export interface Dialect {
   readonly isTable: boolean;
   /** The number of lines that the titles and the header take. */
   readonly linesBefore: number;
-  /** For each cell of the header, whether the caller is known to read its column. */
+  /** For each column of CSV, whether the caller may read it. */
   readonly isUsed?: readonly boolean[];
 }
 
@@ -62,11 +57,18 @@ interface Unsplit {
   readonly hasLines?: boolean;
 }
 
-/** Whether two lines of a record each look like a whole row, as they do when two stray quotes have joined some rows. */
-function hidesRow(text: string, cells: readonly string[], delimiter: string): boolean {
-  const isRow = (parts: readonly string[]): boolean =>
-    parts.length === cells.length && parts.some((part, i) => isNumeral(part) && isNumeral(cells[i] as string));
-  return text.split(/[\r\n]+/).filter((line) => isRow(line.split(delimiter))).length > 1;
+export const unquote = (text: string): string => text.replaceAll(/"[^"]*"/g, '');
+
+/**
+ * Whether two stray quotes have evidently joined rows: two lines of the record are each like the whole, in their number of
+ * cells, the space after a separator, and the kind of value in every used column.
+ */
+function hidesRow(text: string, cells: readonly string[], delimiter: string, isUsed: readonly boolean[] = []): boolean {
+  const kindOf = (cell: string): string => (isNumeral(cell) ? String(cell.length > AMOUNT_DIGITS_MAX) : 'text');
+  const shapeOf = (line: string, parts: readonly string[]): string =>
+    [line.includes(`${delimiter} `), ...parts.map((part, at) => isUsed[at] && kindOf(part))].join();
+  const whole = shapeOf(unquote(text), cells);
+  return text.split(/[\r\n]+/).filter((line) => shapeOf(line, line.split(delimiter)) === whole).length > 1;
 }
 
 /**
@@ -79,14 +81,19 @@ export async function* parseDelimited(
   onCommentedOut: (line: number) => void,
   onRead?: OnRead,
 ): AsyncGenerator<ParsedRow[], void> {
-  const brokenQuotes = (line: number) =>
-    invalid(
-      file,
-      `has a misplaced or unclosed quote in line ${line}`,
-      'remove it, or put the whole cell in quotes and double each quote inside it',
-    );
-  const bars = new BarCheck(file);
-  const shortRows = isUsed && new ShortRowCheck(file, isUsed);
+  const quoting = 'remove it, or put the whole cell in quotes and double each quote inside it';
+  const brokenQuotes = (line: number) => invalid(file, `has a misplaced or unclosed quote in line ${line}`, quoting);
+  const checkWidth = isUsed && widthCheck(file, isUsed);
+  /** Since the last row, the first line such as `#####`, and whether there was a comment with text for it to frame. */
+  let [barLine, hasText] = [0, false];
+  function endComments(): void {
+    if (barLine > 0 && !hasText) {
+      const problem = `has only # in line ${barLine}, which is how a spreadsheet shows a number in a narrow column`;
+      throw invalid(file, problem, 'widen the column and export it again, or delete the line if it is a comment');
+    }
+    barLine = 0;
+    hasText = false;
+  }
   let line = 0;
   let open: Unsplit | undefined;
   for await (const lines of linesOf(file, onRead)) {
@@ -105,7 +112,8 @@ export async function* parseDelimited(
       const trimmed = text.trim();
       if (isEmptyLine(trimmed)) continue;
       if (isComment(trimmed, isTable ? delimiter : undefined)) {
-        bars.addComment(trimmed, line);
+        if (/^#{3,}$/.test(trimmed)) barLine ||= line;
+        else hasText = true;
         if (startsWithValue(trimmed)) onCommentedOut(line);
         continue;
       }
@@ -113,7 +121,7 @@ export async function* parseDelimited(
         const remedy = 'delete it if it is a comment, and otherwise put its first cell in quotes';
         throw invalid(file, `has values after a # in line ${line}, which may be a comment or a row`, remedy);
       }
-      bars.addRow();
+      endComments();
       if (delimiter === undefined) records.push({ value: trimmed, line });
       else if (hasOddQuotes(text)) open = { value: text, line, hasLines: true };
       else records.push({ value: text, line });
@@ -122,81 +130,43 @@ export async function* parseDelimited(
       yield records;
       continue;
     }
-    const cells = await splitRecords(
-      records.map(({ value }) => value),
-      delimiter,
-    );
+    const texts = records.map(({ value }) => value);
+    const cells = await splitRecords(texts, delimiter);
     const rows = records.map(({ line }, i) => ({ value: cells[i], line }));
     const broken = records.findIndex(
-      (record, i) => !cells[i] || (record.hasLines && hidesRow(record.value, cells[i], delimiter)),
+      (record, i) => !cells[i] || (record.hasLines && hidesRow(record.value, cells[i], delimiter, isUsed)),
     );
     yield broken < 0 ? rows : rows.slice(0, broken);
     if (broken >= 0) throw brokenQuotes((rows[broken] as { line: number }).line);
-    for (const [i, record] of records.entries()) shortRows?.add(record, cells[i] as string[]);
+    for (const [i, record] of records.entries()) checkWidth?.(record, cells[i] as string[]);
   }
   if (open) throw brokenQuotes(open.line);
-  bars.addRow();
-}
-
-/** Refuses a line such as `#####`, with which a spreadsheet replaces a wide number, unless it frames a comment. */
-class BarCheck {
-  readonly #file: RowFile;
-  /** The first such line since the last row, and whether a comment with text has come since that row. */
-  #bar: number | undefined;
-  #hasText = false;
-
-  constructor(file: RowFile) {
-    this.#file = file;
-  }
-
-  addComment(text: string, line: number): void {
-    if (/^#{3,}$/.test(text)) this.#bar ??= line;
-    else this.#hasText = true;
-  }
-
-  addRow(): void {
-    if (this.#bar !== undefined && !this.#hasText) {
-      const problem = `has only # in line ${this.#bar}, which is how a spreadsheet shows a number in a narrow column`;
-      throw invalid(this.#file, problem, 'widen the column and export it again, or delete the line if it is a comment');
-    }
-    this.#bar = undefined;
-    this.#hasText = false;
-  }
+  endComments();
 }
 
 /**
- * A row may omit cells at its end. The number of cells then no longer reveals a stray separator, as in `1,000`, which moves
- * a number into an unused column. So a file may have short rows or numbers in unused columns, but not both.
+ * A row may omit unused cells at its end, or have extra empty ones. The number of cells then no longer reveals a stray
+ * separator, as in `1,000`, which pushes a number past the last used column. So a file may have such rows or such numbers,
+ * but not both.
  */
-class ShortRowCheck {
-  readonly #file: RowFile;
-  readonly #isUsed: readonly boolean[];
-  #shortLine: number | undefined;
-  #numberLine: number | undefined;
-
-  constructor(file: RowFile, isUsed: readonly boolean[]) {
-    this.#file = file;
-    this.#isUsed = isUsed;
-  }
-
-  add({ value, line }: Unsplit, cells: readonly string[]): void {
-    const remedy = 'give every row as many separators as the header has';
-    // A row with too many cells, or without a used one, gets its own error.
-    if (cells.length > this.#isUsed.length || this.#isUsed.includes(true, cells.length)) return;
-    if (cells.length < this.#isUsed.length) {
-      this.#shortLine ??= line;
-      if (!/[\r\n]$/.test(value)) {
-        throw invalid(
-          this.#file,
-          `ends inside line ${line}, which lacks columns`,
-          `if the file is complete, ${remedy}`,
-        );
-      }
+function widthCheck(file: RowFile, isUsed: readonly boolean[]): (record: Unsplit, cells: readonly string[]) => void {
+  const [width, usedWidth] = [isUsed.length, isUsed.lastIndexOf(true) + 1];
+  const remedy = 'give every row, and the header, the same number of separators';
+  let [unevenLine, numberLine] = [0, 0];
+  return ({ value, line }, cells) => {
+    // A row without a used cell, or with an extra value, gets its own error.
+    if (cells.length < usedWidth || hasExtraCells(cells, width)) return;
+    if (cells.length !== width) unevenLine ||= line;
+    if (cells.length < width && !/[\r\n]$/.test(value)) {
+      throw invalid(file, `ends inside line ${line}, which lacks columns`, `if the file is complete, ${remedy}`);
     }
-    if (this.#numberLine === undefined && cells.some((cell, i) => !this.#isUsed[i] && isNumeral(cell)))
-      this.#numberLine = line;
-    if (this.#shortLine === undefined || this.#numberLine === undefined) return;
-    const problem = `lacks columns in line ${this.#shortLine}, so its numbers may be in the wrong columns (see line ${this.#numberLine})`;
-    throw invalid(this.#file, problem, remedy);
-  }
+    if (numberLine === 0 && cells.some((cell, at) => at >= usedWidth && isNumeral(cell))) numberLine = line;
+    if (unevenLine === 0 || numberLine === 0) return;
+    const problem = `does not have ${width} cells in line ${unevenLine}, so its numbers may be in the wrong columns (see line ${numberLine})`;
+    throw invalid(file, problem, remedy);
+  };
 }
+
+/** Whether a row has a value beyond the first `width` cells. */
+export const hasExtraCells = (cells: readonly string[], width: number): boolean =>
+  cells.length > width && cells.slice(width).some((cell) => cell !== '');

@@ -5,12 +5,13 @@
  * a line of CSV is one only if it cannot be a row. A doubtful line is read as a row, so that an error names it.
  */
 import { isComment, isEmptyLine, isEnsName, isFormulaError, isMissing, isNumeral, isValueLike } from './cell-kinds.ts';
-import { DELIMITERS, type Dialect, hasOddQuotes, splitRecords } from './delimited.ts';
+import { DELIMITERS, type Dialect, hasOddQuotes, splitRecords, unquote } from './delimited.ts';
 import type { Skipped } from './leaf-checks.ts';
 import { invalid, linesOf, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
 
 /** Number of lines, other than empty lines and comments, in which the header is sought. */
 const HEAD_LINES_MAX = 100;
+const DELIMITER_NAMES: Readonly<Record<string, string>> = { '\t': 'tabs', ';': 'semicolons', ',': 'commas' };
 
 export interface HeaderOptions {
   /** The columns that the caller will read, by name or by number from 1. Empty if it will choose among `usualNames`. */
@@ -22,9 +23,11 @@ export interface HeaderOptions {
 }
 
 export interface Head extends Dialect {
-  readonly names?: readonly string[];
+  readonly names?: readonly string[] | undefined;
   readonly skipped?: Skipped;
 }
+
+export const PLAIN_LIST: Head = { delimiter: undefined, isTable: false, linesBefore: 0 };
 
 /** A record that starts in `line`. A quoted cell can continue it to `lastLine`. */
 interface Candidate {
@@ -51,36 +54,27 @@ export const foldName = (name: string): string =>
 const cellsOf = async ({ text }: Candidate, delimiter: string): Promise<string[]> =>
   (await splitRecords([text], delimiter))[0] ?? [];
 
-/** Throws `file_invalid` if a line above the header may be a row. `isCsv` says that a single column is CSV too. */
+/** Throws `file_invalid` if the delimiter is ambiguous, or a line above the header may be a row. `isCsv` says that a single column is CSV too. */
 export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boolean): Promise<Head> {
   const candidates = await readCandidates(file);
-  const named = await findByNames(candidates, options);
+  const named = await findByNames(file, candidates, options);
   // If every line begins with #, that may be the rank of each row.
   const records = candidates.filter(({ text }) => !isComment(text.trim()));
-  const delimiter = named?.delimiter ?? findDelimiter(records.length > 0 ? records : candidates);
+  const delimiter = named?.delimiter ?? findDelimiter(file, records.length > 0 ? records : candidates);
   const isList = delimiter === undefined && !isCsv && !records[0]?.text.includes('"');
   const header = named ?? (isList ? undefined : await findByContent(candidates, delimiter, options));
-  if (header === undefined) {
-    const dialect = {
-      delimiter: isList ? undefined : (delimiter ?? ','),
-      isTable: delimiter !== undefined,
-      linesBefore: 0,
-    };
-    if (isList || options.selectors === undefined) return dialect;
-    return { ...dialect, names: await namesInComment(candidates, dialect.delimiter as string) };
-  }
+  if (header === undefined) return isList ? PLAIN_LIST : await withoutHeader(candidates, delimiter, options);
   const isTable = header.cells.length > 1;
   const titles = candidates.filter(
     ({ text, line }) => line < header.line && !isComment(text.trim(), isTable ? header.delimiter : undefined),
   );
-  const used = usedColumns(header.cells, options);
+  const isUsed = usedColumns(header.cells, options);
   for (const title of titles) {
     const cells = await cellsOf(title, header.delimiter);
-    if (!mayBeRow(cells, used)) continue;
+    if (!mayBeRow(cells, isUsed)) continue;
     const problem = `has values in line ${title.line}, above its header in line ${header.line}`;
     throw invalid(file, problem, 'move that line below the header if it is a row, and otherwise delete it');
   }
-  const isUsed = new Set(used);
   const lines = titles.map(({ line }) => line);
   const asTitles = lines.length > 1 ? `, and lines ${lines.join(', ')} as titles` : `, and line ${lines} as a title`;
   const report = `${file.name}: line ${header.line} was read as the header${lines.length > 0 ? asTitles : ''}`;
@@ -89,27 +83,32 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
     isTable,
     linesBefore: header.lastLine,
     names: header.cells,
-    isUsed: header.cells.map((_, at) => isUsed.has(at)),
+    isUsed,
     skipped: { report, headerLine: header.line, isCertain: named !== undefined && lines.length === 0 },
   };
 }
 
-/** Returns the cells of a first line such as `# a,b`, which numpy writes. A stored job's digest covers these names. */
-async function namesInComment(
-  [first, ...rest]: readonly Candidate[],
-  delimiter: string,
-): Promise<string[] | undefined> {
-  const next = rest.find(({ text }) => !isComment(text.trim(), delimiter));
-  if (first === undefined || next === undefined || !isComment(first.text.trim(), delimiter)) return undefined;
-  const names = await cellsOf(first, delimiter);
-  return names.length === (await cellsOf(next, delimiter)).length && !names.some(isValueLike) ? names : undefined;
+/** Without a header, the first row gives the columns, apart from empty cells at its end that other rows lack. */
+async function withoutHeader(candidates: Candidate[], found: string | undefined, { selectors }: HeaderOptions) {
+  const delimiter = found ?? ',';
+  const rows = candidates.filter(({ text }) => !isComment(text.trim(), found));
+  const cells = rows[0] ? await cellsOf(rows[0], delimiter) : [];
+  const narrowest = Math.min(...rows.map(({ text }) => unquote(text).split(delimiter).length));
+  const columns = cells.slice(0, Math.max(narrowest, cells.findLastIndex((cell) => cell !== '') + 1));
+  // numpy writes the names as a first line `# a,b`. A stored job's digest covers them.
+  const [first] = candidates;
+  const names = selectors && first && isComment(first.text.trim(), delimiter) ? await cellsOf(first, delimiter) : [];
+  const hasNames = names.length > 0 && names.length === columns.length && !names.some(isValueLike);
+  const isUsed = usedColumns(columns, { selectors });
+  return { delimiter, isTable: found !== undefined, linesBefore: 0, isUsed, names: hasNames ? names : undefined };
 }
 
 /** Whether a line above the header identifies a member, or has numbers in all used columns. A title can have a number too. */
-function mayBeRow(cells: readonly string[], used: readonly number[]): boolean {
+function mayBeRow(cells: readonly string[], isUsed: readonly boolean[]): boolean {
   const isMember = (cell = ''): boolean =>
     (isNumeral(cell) && /x/i.test(cell)) || isEnsName(cell) || isFormulaError(cell);
-  return [0, ...used].some((at) => isMember(cells[at])) || used.every((at) => isNumeral(cells[at] ?? ''));
+  const used = isUsed.flatMap((isIt, at) => (isIt ? [cells[at] ?? ''] : []));
+  return [cells[0], ...used].some(isMember) || used.every(isNumeral);
 }
 
 /** Returns the first records that are not empty. A line whose quote is not closed soon, as in a title, stands alone. */
@@ -142,13 +141,14 @@ async function readCandidates(file: RowFile): Promise<Candidate[]> {
 }
 
 async function findByNames(
+  file: RowFile,
   candidates: readonly Candidate[],
   { selectors = [], usualNames = [], headerLine }: HeaderOptions,
 ): Promise<Header | undefined> {
   if (headerLine !== undefined) {
     const at = candidates.findIndex(({ line }) => line === headerLine);
     const chosen = candidates[at];
-    const delimiter = findDelimiter(candidates.slice(at), 0) ?? ',';
+    const delimiter = findDelimiter(file, candidates.slice(at), 0) ?? ',';
     return chosen && { ...chosen, delimiter, cells: await cellsOf(chosen, delimiter) };
   }
   const names = selectors.filter((selector) => !isNumber(selector)).map((name) => foldName(String(name)));
@@ -158,44 +158,50 @@ async function findByNames(
   for (const candidate of [...candidates].sort((a, b) => rank(a) - rank(b))) {
     const folded = foldName(candidate.text.replaceAll('""', '"'));
     if (!anyOf.some((name) => folded.includes(name))) continue;
-    const matches: Header[] = [];
     for (const delimiter of DELIMITERS) {
       const cells = await cellsOf(candidate, delimiter);
       const found = new Set(cells.map(foldName));
       const has = (name: string): boolean => found.has(name);
-      if (anyOf.some(has) && names.every(has)) matches.push({ ...candidate, delimiter, cells });
+      // A single column counts as separated by commas.
+      const isDivided = cells.length > 1 || delimiter === ',';
+      if (isDivided && anyOf.some(has) && names.every(has)) return { ...candidate, delimiter, cells };
     }
-    // A single column counts as separated by commas.
-    const match = matches.find(({ cells, delimiter }) => cells.length > 1 || delimiter === ',');
-    if (match) return match;
   }
   return undefined;
 }
 
-const unquote = (text: string): string => text.replaceAll(/"[^"]*"/g, '');
-
 const hasValue = ({ text }: Candidate): boolean =>
   text.split(/[,;\t]/).some((cell) => isValueLike(cell.replaceAll('"', '').trim()));
 
-/** Returns the delimiter of the first row with a value. If it has several, the one that best fits the rows around it. */
+const hasSeveralCells = (text: string, delimiter: string): boolean =>
+  text.split(delimiter).filter((cell) => !isEmptyLine(cell.replaceAll('"', ''))).length > 1;
+
+/**
+ * Returns the delimiter of the first row with a value. If that row has several, it is the one that divides the most rows, and
+ * the line above them, in the same way. Throws `file_invalid` if two do so equally well.
+ */
 function findDelimiter(
+  file: RowFile,
   records: readonly Candidate[],
   first = Math.max(0, records.findIndex(hasValue)),
 ): string | undefined {
   const texts = records.map(({ text }) => unquote(text));
-  function score(delimiter: string): number {
-    const widths = texts.map((text) => text.split(delimiter).length);
-    const cells = texts[first]?.split(delimiter) ?? [];
-    if (cells.length < 2) return 0;
-    // Among delimiters that fit equally well, prefer one that separates a number.
-    const hasNumber = cells.some(isNumeral);
-    return (
-      2 * widths.slice(Math.max(0, first - 1)).filter((width) => width === cells.length).length + Number(hasNumber)
-    );
-  }
-  const scores = DELIMITERS.map(score);
-  const best = Math.max(...scores);
-  return best === 0 ? undefined : DELIMITERS[scores.indexOf(best)];
+  const [row = '', around] = [texts[first], texts.slice(Math.max(0, first - 1))];
+  const present = DELIMITERS.filter((delimiter) => row.includes(delimiter));
+  const scores = present.map((delimiter) => {
+    const width = row.split(delimiter).length;
+    const fitting = around.filter((text) => text.split(delimiter).length === width);
+    // A delimiter that only ends the row loses a tie.
+    return 2 * fitting.length + Number(hasSeveralCells(records[first]?.text ?? '', delimiter));
+  });
+  const [best, rival] = present.filter((_, i) => scores[i] === Math.max(...scores));
+  if (best === undefined || rival === undefined) return best;
+  const problem = `can be divided into columns both at its ${DELIMITER_NAMES[best]} and at its ${DELIMITER_NAMES[rival]}`;
+  throw invalid(
+    file,
+    problem,
+    'add a header line with the right separator, or put the cells that hold the other one in quotes',
+  );
 }
 
 /** Above the first value, the header is the first line with several cells. In a single column, it is the first line. */
@@ -207,9 +213,10 @@ async function findByContent(
   const delimiter = found ?? ',';
   const records = candidates.filter(({ text }) => !isComment(text.trim(), found));
   const lead = records.slice(0, found === undefined ? 0 : Math.max(0, records.findIndex(hasValue)));
-  const hasSeveralCells = ({ text }: Candidate): boolean =>
-    text.split(delimiter).filter((cell) => !isEmptyLine(cell)).length > 1;
-  const at = Math.max(0, lead.findIndex(hasSeveralCells));
+  const at = Math.max(
+    0,
+    lead.findIndex(({ text }) => hasSeveralCells(text, delimiter)),
+  );
   const [header, next] = records.slice(at, at + 2);
   if (header === undefined) return undefined;
   const cells = await cellsOf(header, delimiter);
@@ -217,17 +224,18 @@ async function findByContent(
   return isHeader ? { ...header, delimiter, cells } : undefined;
 }
 
-/** Returns the positions, from 0, of the columns that the caller will read, as far as they are known. */
-function usedColumns(cells: readonly string[], { selectors = [], usualNames = [] }: HeaderOptions): number[] {
+/** Says for each column whether the caller will read it. If no column is known to be read, any may be. */
+function usedColumns(cells: readonly string[], { selectors = [], usualNames = [] }: HeaderOptions): boolean[] {
   const names = cells.map(foldName);
   const positions = (selectors.length > 0 ? selectors : usualNames)
     .map((selector) => (isNumber(selector) ? Number(selector) - 1 : names.indexOf(foldName(String(selector)))))
     .filter((at) => at >= 0 && at < cells.length);
-  return positions.length > 0 ? positions : cells.map((_, at) => at);
+  const used = new Set(positions);
+  return cells.map((_, at) => used.size === 0 || used.has(at));
 }
 
 /** Whether a line cannot be a row: it has no value, not even a damaged one, and no missing value above a value. */
-function canBeHeader(cells: readonly string[], next: readonly string[], used: readonly number[]): boolean {
+function canBeHeader(cells: readonly string[], next: readonly string[], isUsed: readonly boolean[]): boolean {
   const isAboveValue = next.map(isValueLike);
   // pandas writes its index as a first column without a name, and numbers the other unnamed columns from 0.
   const from = cells[0] === '' && isAboveValue.includes(true, 1) ? 1 : 0;
@@ -236,8 +244,8 @@ function canBeHeader(cells: readonly string[], next: readonly string[], used: re
     isValueLike(cell) || (i >= from && isAboveValue[i] === true && isMissing(cell.replaceAll(/\p{Cf}/gu, '')));
   if (cells.length === 0 || cells.some(isOfRow)) return false;
   // If only one column is used, no second value would reveal a row.
-  const [at = 0, ...others] = used;
-  return others.length > 0 || isName(cells[at] as string, next[at] ?? '');
+  const at = isUsed.indexOf(true);
+  return isUsed.includes(true, at + 1) || isName(cells[at] as string, next[at] ?? '');
 }
 
 /** Whether text cannot be a damaged value of the column in which `below` follows it. */

@@ -3,6 +3,7 @@
 export * from './addresses.ts';
 export * from './core.ts';
 export * from './items.ts';
+export { numeralOf } from './json-layouts.ts';
 export * from './leaf-text.ts';
 export * from './packed-files.ts';
 export * from './row-file.ts';

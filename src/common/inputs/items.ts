@@ -3,11 +3,13 @@
 import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
+import { type AddressOptions, withAddressCheck } from './addresses.ts';
 import { isNumeral } from './cell-kinds.ts';
 import { explainCell } from './cell-values.ts';
 import { foldName, isNumber } from './header.ts';
-import { FLAG_WORDING, type Wording } from './leaf-checks.ts';
-import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows, withColumn } from './rows.ts';
+import { checkOptions } from './leaf-text.ts';
+import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows } from './rows.ts';
+import { FLAG_WORDING } from './wording.ts';
 
 type LeafItem = ({ leaf_index: number } | { leaf: bigint } | { row: bigint[] }) & { external_hash: bigint };
 type Item = LeafItem | { key: bigint; external_hash: bigint };
@@ -20,13 +22,11 @@ export interface MemberColumns {
   readonly hashColumns?: readonly (string | number)[] | undefined;
 }
 
-export interface ItemOptions extends MemberColumns {
+export interface ItemOptions extends MemberColumns, AddressOptions {
   /** Whether the columns describe a file of leaves, and apply to the items only if those do not select their own members. */
   readonly isForLeaves?: boolean;
   /** The external hash of every item, if the file has no such column. Default: 0 if the options select the members. */
   readonly externalHash?: bigint | undefined;
-  /** @internal */
-  readonly wording?: Wording;
 }
 
 /** Returns the options with which `readRows` finds the header of a file of items. */
@@ -117,20 +117,11 @@ export function bindLeafItems(table: RowTable, options: ItemOptions = {}): (row:
   return (row) => ({ ...select(row), external_hash: externalHash(row) });
 }
 
-function bindMemberColumns(table: RowTable, { column, hashColumns, wording: { option } = FLAG_WORDING }: ItemOptions) {
-  const usage = (field: string, problem: string) => new ZkraftError('usage', `${option(field)} ${problem}`, { field });
+function bindMemberColumns(table: RowTable, { column, hashColumns, wording = FLAG_WORDING }: ItemOptions) {
+  const { option } = wording;
+  checkOptions({ column, hashColumns, wording }, table);
   if (hashColumns === undefined) {
-    if (String(column).includes(',') && !table.columns.includes(String(column))) {
-      throw usage(
-        'column',
-        `takes one column; to hash several, use ${withColumn('hash-columns', String(column), option)}`,
-      );
-    }
     return columnOf(table, String(column), option('column'), (value, name) => ({ leaf: parseTreeValue(value, name) }));
-  }
-  if (column !== undefined) throw usage('column', `cannot be used with ${option('hash-columns')}`);
-  if (hashColumns.length < 1 || hashColumns.length > POSEIDON_INPUTS_MAX) {
-    throw usage('hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`);
   }
   const cells = hashColumns.map((selector) =>
     columnOf(table, String(selector), option('hash-columns'), parseTreeValue),
@@ -191,7 +182,8 @@ export async function readBatchItems(
   options: ItemOptions & Pick<RowOptions, 'headerLine'> = {},
 ): Promise<Item[]> {
   const { name, field } = file;
-  const table = await readRows(file, { ...itemHeaderOf(options), headerLine: options.headerLine });
+  const header = { ...itemHeaderOf(options), headerLine: options.headerLine };
+  const table = withAddressCheck(await readRows(file, header), options);
   const itemOf = bindItems(table, options);
   function convert(row: Row): Item {
     try {

@@ -6,13 +6,12 @@
 import type { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
 import { shellPath, shellWord } from '../core/shell-word.ts';
-import { isValueLike } from './cell-kinds.ts';
+import { ADDRESS, isValueLike } from './cell-kinds.ts';
 import { type HeaderOptions, isNumber } from './header.ts';
-import { ADDRESS } from './json-rows.ts';
 import { invalid, isPrintable, isRecord, listNames, type RowFile } from './row-source.ts';
 
 /** Number of levels of nested objects that are searched for columns and for a wrapped array. */
-export const NESTING_MAX = 4;
+const NESTING_MAX = 4;
 /** An address, perhaps a damaged one, or a hash. */
 export const HEXADECIMAL = /^0x|[0-9a-f]{40}/i;
 
@@ -25,9 +24,10 @@ export interface Unwrapped {
   readonly shape?: 'map' | 'object' | undefined;
 }
 
-/** Rewrites the notations of PostgreSQL's bytea and of ethers' BigNumber as `0x` strings. */
+/** Rewrites `0X`, and the notations of PostgreSQL's bytea and of ethers' BigNumber, as `0x` strings. */
 export function numeralOf(value: unknown): unknown {
-  if (typeof value === 'string') return value.startsWith('\\') ? value.replace(/^\\\\?x/, '0x') : value;
+  if (typeof value === 'string')
+    return value[0] === '\\' || value[1] === 'X' ? value.replace(/^(\\\\?x|0X)/, '0x') : value;
   return isRecord(value) && value.type === 'BigNumber' ? value.hex : value;
 }
 

@@ -4,6 +4,8 @@ import { ZkraftError } from '../core/errors.ts';
 import { MERKLE_DEPTH_MAX } from '../core/merkle.ts';
 import { plural } from '../core/plural.ts';
 import type { HashRows } from '../core/poseidon.ts';
+import { RootBuilder, type Shape } from './root-builder.ts';
+import { FLAG_WORDING, type Wording } from './wording.ts';
 
 /** The lines of a file that were not read as rows, apart from empty lines and comments. */
 export interface Skipped {
@@ -12,13 +14,6 @@ export interface Skipped {
   readonly headerLine: number;
   /** Whether there is only a header, which has the names of the selected columns. */
   readonly isCertain: boolean;
-}
-
-export interface Shape {
-  readonly kind?: 'fixed' | 'lean' | 'sparse' | undefined;
-  /** Depth of a fixed or sparse tree. */
-  readonly depth?: number | undefined;
-  readonly zeroValue?: bigint | undefined;
 }
 
 /** What a file states about its tree. */
@@ -34,8 +29,8 @@ type Source = Pick<OpenLeaves, 'name' | 'exported'>;
 
 /** A source of leaves that can be read repeatedly, such as a `LeafFile`. */
 export interface LeafReader {
-  /** `start` is the index in the tree of the first leaf. Default: 0. */
-  open(start?: number): Promise<OpenLeaves>;
+  /** `start` is the index in the tree of the first leaf, and `zeroValue` marks the tree's empty positions. Both default to 0. */
+  open(start?: number, zeroValue?: bigint): Promise<OpenLeaves>;
 }
 
 export const isReader = (source: unknown): source is LeafReader =>
@@ -61,29 +56,6 @@ export interface OpenLeaves {
   /** Returns the place of the leaf at a position from 0, such as `a.csv, line 7`. It reads the source again. */
   locate?(position: number): Promise<string | undefined>;
 }
-
-/** The words with which errors refer to the options of an import, which are flags in a command and fields in a form. */
-export interface Wording {
-  /** Returns the user's name for an option, given its flag without the dashes. */
-  readonly option: (flag: string) => string;
-  /** The verb with which a remedy asks for an option: `pass` for a flag, or `choose` for a field of a form. */
-  readonly pass: string;
-  /** Returns the end of a sentence that tells the user to repeat the import in another mode, with the white space after it. */
-  readonly rerun: (
-    mode: 'sync' | 'sync --keep-positions' | 'sync --move-members' | 'merge' | `start ${number}`,
-  ) => string;
-  /** Whether the user can set `merge`. */
-  readonly canMerge: boolean;
-  /** The remedy for an import that the gateway has refused for lack of consent. By default, it names the SDK's options. */
-  readonly consenting?: string;
-}
-
-export const FLAG_WORDING: Wording = {
-  option: (flag) => `--${flag}`,
-  pass: 'pass',
-  rerun: (mode) => `import it with --${mode}. `,
-  canMerge: true,
-};
 
 /** Returns the options that create a tree of this shape. */
 export function shapeFlags({ kind, depth, zeroValue }: Shape, { option } = FLAG_WORDING): string {
@@ -241,43 +213,3 @@ export const zeroLeafError = (field: string, code: ErrorCode): ZkraftError =>
     field,
     remedy: 'leave it out',
   });
-
-/** Computes the root of a stream of leaves, keeping one node per level. */
-export class RootBuilder {
-  readonly #hashRows: HashRows;
-  /** By height, the root of the complete subtree that has no right sibling yet. */
-  readonly #frontier: (bigint | undefined)[];
-
-  /** Continues a tree of `size` leaves. `leftSiblings` are those on the path of the next leaf, from the bottom up. */
-  constructor(hashRows: HashRows, size = 0, leftSiblings: readonly bigint[] = []) {
-    const siblings = [...leftSiblings];
-    this.#hashRows = hashRows;
-    this.#frontier = [...size.toString(2)].reverse().map((bit) => (bit === '1' ? siblings.shift() : undefined));
-  }
-
-  async add(leaves: readonly bigint[]): Promise<void> {
-    for (let height = 0, nodes = leaves; nodes.length > 0; height++) {
-      const left = this.#frontier[height];
-      const level = left === undefined ? [...nodes] : [left, ...nodes];
-      this.#frontier[height] = level.length % 2 === 1 ? level.pop() : undefined;
-      nodes = await this.#hashRows(level, 2);
-    }
-  }
-
-  /** Returns the root of a tree of this shape, which must have room for the leaves. */
-  async root({ kind, depth = 0, zeroValue = 0n }: Shape): Promise<bigint> {
-    const hash = async (left: bigint, right: bigint) => (await this.#hashRows([left, right], 2))[0] as bigint;
-    if (kind === 'lean') {
-      let [node = 0n, ...lefts] = this.#frontier.filter((left) => left !== undefined);
-      for (const left of lefts) node = await hash(left, node);
-      return node;
-    }
-    let node = zeroValue;
-    for (let height = 0, zero = zeroValue; height < depth; height++) {
-      const left = this.#frontier[height];
-      node = await (left === undefined ? hash(node, zero) : hash(left, node));
-      zero = await hash(zero, zero);
-    }
-    return this.#frontier[depth] ?? node;
-  }
-}

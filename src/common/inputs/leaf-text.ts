@@ -6,29 +6,22 @@
 import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
-import { type OnWarning, withAddressCheck } from './addresses.ts';
+import { type AddressOptions, withAddressCheck } from './addresses.ts';
 import { explainCell, TEXT_REMEDY } from './cell-values.ts';
-import { FLAG_WORDING, type OpenLeaves, type Wording } from './leaf-checks.ts';
-import { indexIn, LeafSorter, OrderGuard } from './leaf-order.ts';
-import {
-  columnLabel,
-  convertRows,
-  isRecord,
-  type OnRead,
-  type Row,
-  type RowFile,
-  type RowFormat,
-  type RowTable,
-  withColumn,
-} from './rows.ts';
+import type { OpenLeaves } from './leaf-checks.ts';
+import { indexIn, inFileOrder, inIndexOrder } from './leaf-order.ts';
+import type { RowFormat } from './row-format.ts';
+import { isRecord, type OnRead, type RowFile } from './row-source.ts';
+import { columnLabel, convertRows, type Row, type RowTable, withColumn } from './rows.ts';
 import type { OpenEntries } from './sorted-entries.ts';
-import { readEntryTable, readLeafTable } from './tree-exports.ts';
+import { readTreeTable } from './tree-exports.ts';
+import { FLAG_WORDING, type Wording } from './wording.ts';
 
 /** Maximum number of hashed leaves that are kept after a pass over the file, so that the next pass needs no hashing. */
 const KEPT_LEAVES_MAX = 2 ** 20;
 
 /** A column is selected by its name, in any case, or by its number starting at 1. */
-export interface LeafOptions {
+export interface LeafOptions extends AddressOptions {
   /** Default: detected from the extension and the first lines. `csv` includes tab- and semicolon-separated values. */
   readonly format?: RowFormat | undefined;
   /** The column that holds the leaves. Optional if there is one column. */
@@ -48,15 +41,8 @@ export interface LeafOptions {
   readonly leavesOnly?: boolean | undefined;
   /** Called after each chunk with the bytes read so far and the file size. */
   readonly onRead?: OnRead | undefined;
-  /**
-   * Called at the end of the first pass if a selected column seems to have an address of the wrong length. It can throw to stop an
-   * import before the first change. Default for a `LeafFile` or an `EntryFile`: `process.emitWarning`.
-   */
-  readonly onWarning?: OnWarning | undefined;
   /** @internal */
   readonly headerLine?: number | undefined;
-  /** @internal */
-  readonly wording?: Wording;
 }
 
 /** Reads the start of a file of leaves. Throws `usage`, `file_invalid` or an error of `RowFile.chunks`. */
@@ -65,48 +51,45 @@ export async function openLeaves(
   options: LeafOptions,
   start: number,
   hashRows: HashRows,
+  zeroValue?: bigint,
 ): Promise<OpenLeaves> {
   const { column, hashColumns, indexColumn, onRead, wording = FLAG_WORDING } = options;
   const { option } = wording;
-  checkOptions(options, wording);
   const chosen = hashColumns ?? (column === undefined ? undefined : [column]);
-  const { table, exported, warning } = await readLeafTable(file, {
+  const { table, exported, warning } = await readTreeTable(file, 'leaves', {
     format: options.format,
     headerLine: options.headerLine,
     selectors: indexColumn === undefined ? chosen : [...(chosen ?? []), indexColumn],
   });
-  const oneLine = !hashColumns && (await isOneLineList(table)) ? `${table.summary}, but has only one row` : undefined;
+  checkOptions(options, table);
+  // A single row of several values, without a header, may be a whole list.
+  const isOneLine = table.format === 'csv' && !table.skipped && table.hasOneRow && table.columns.length > 1;
+  const oneLine = isOneLine && !hashColumns ? `${table.summary}, but has only one row` : undefined;
   if (chosen === undefined && (table.columns.length > 1 || warning)) {
     const select = `select the leaves with ${option('column')}, or hash several columns with ${option('hash-columns')}`;
     const remedy = oneLine ? `${ONE_PER_LINE}; if it describes one member, ${select}` : select;
     throw new ZkraftError('file_invalid', oneLine ?? table.summary, { field: 'column', remedy });
   }
-  if (String(column).includes(',') && !table.columns.includes(String(column))) {
-    const message = `${option('column')} takes one column; to hash several, use ${withColumn('hash-columns', String(column), option)}; ${table.summary}`;
-    throw new ZkraftError('file_invalid', message, { field: 'column' });
-  }
   const selectors = (chosen ?? [1]).map(String);
-  const checked = withAddressCheck(table, options.onWarning);
+  const checked = withAddressCheck(table, options, zeroValue, exported.zeroValue, exported.groupZeroValue);
   const cells = selectors.map((selector) =>
     elementReader(checked, selector, hashColumns ? 'hash-columns' : 'column', wording),
   );
   const indexOf = indexColumn === undefined ? undefined : table.column(indexColumn, option('index-column'));
 
-  async function* read(): AsyncGenerator<bigint[], void> {
-    const sorter = indexOf && new LeafSorter(table, indexOf, options.firstIndex, start, wording);
-    const guard = sorter || options.fileOrder ? undefined : new OrderGuard(table, selectors, start, wording);
+  async function* inRows(): AsyncGenerator<{ rows: Row[]; leaves: bigint[] }, void> {
     const values: bigint[] = [];
     function addValues(row: Row): void {
       for (const cell of cells) values.push(cell(row));
     }
     for await (const { rows } of convertRows(checked, addValues, onRead)) {
-      const leaves = hashColumns ? await hashRows(values.splice(0), cells.length) : values.splice(0);
-      guard?.add(rows);
-      if (sorter) yield* sorter.add(rows, leaves);
-      else if (leaves.length > 0) yield leaves;
+      yield { rows, leaves: hashColumns ? await hashRows(values.splice(0), cells.length) : values.splice(0) };
     }
-    (sorter ?? guard)?.finish();
   }
+  const read = (): AsyncGenerator<bigint[], void> =>
+    indexOf
+      ? inIndexOrder(inRows(), table, { indexOf, firstIndex: options.firstIndex, start }, wording)
+      : inFileOrder(inRows(), table, { selectors, start, isChecked: !options.fileOrder }, wording);
   let kept: bigint[][] | undefined;
   async function* readOnce(): AsyncGenerator<bigint[], void> {
     if (kept) return yield* kept;
@@ -130,10 +113,7 @@ export async function openLeaves(
   return {
     name: file.name,
     exported: options.leavesOnly ? {} : exported,
-    warning:
-      table.first === undefined
-        ? `${file.name} has no leaves`
-        : (warning ?? (oneLine && `${oneLine}; ${ONE_PER_LINE}`)),
+    warning: table.first ? (warning ?? (oneLine && `${oneLine}; ${ONE_PER_LINE}`)) : `${file.name} has no leaves`,
     skipped: table.skipped,
     rowLength: hashColumns?.length,
     hashRows,
@@ -144,20 +124,15 @@ export async function openLeaves(
 
 const ONE_PER_LINE = 'if it is a list, put each value on its own line';
 
-/** Whether a file has no header and a single row of several values, which may be a whole list. */
-async function isOneLineList({ format, skipped, columns, batches }: RowTable): Promise<boolean> {
-  if (format !== 'csv' || skipped || columns.length < 2) return false;
-  for await (const rows of batches()) if (rows.some(({ number }) => number > 0)) return false;
-  return true;
-}
-
-function checkOptions(
-  { format, column, hashColumns, indexColumn, firstIndex, fileOrder }: LeafOptions,
-  { option }: Wording,
-): void {
+/** Throws `usage` for options that contradict each other. */
+export function checkOptions(options: LeafOptions, table: RowTable): void {
+  const { format, column, hashColumns, indexColumn, firstIndex, fileOrder } = options;
+  const { option } = options.wording ?? FLAG_WORDING;
+  const isList = String(column).includes(',') && table.find(String(column)) === undefined;
   const arity = hashColumns?.length ?? 1;
   const rules: readonly (readonly [isBroken: unknown, field: string, problem: string])[] = [
     [hashColumns && column !== undefined, 'column', `cannot be used with ${option('hash-columns')}`],
+    [isList, 'column', `takes one column; to hash several, use ${withColumn('hash-columns', String(column), option)}`],
     [arity < 1 || arity > POSEIDON_INPUTS_MAX, 'hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`],
     [firstIndex !== undefined && indexColumn === undefined, 'first-index', `requires ${option('index-column')}`],
     [firstIndex && firstIndex !== 1, 'first-index', 'must be 0 or 1'],
@@ -168,7 +143,7 @@ function checkOptions(
   if (field !== undefined) throw new ZkraftError('usage', `${option(field)} ${problem}`, { field });
 }
 
-export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning' | 'leavesOnly'> {
+export interface EntryOptions extends AddressOptions, Pick<LeafOptions, 'format' | 'onRead' | 'leavesOnly'> {
   /** @internal */
   readonly headerLine?: number | undefined;
   /**
@@ -179,8 +154,6 @@ export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'o
   readonly keyColumn?: string | number | undefined;
   /** The column that holds the values. Requires `keyColumn`. Default: every value is 1. */
   readonly valueColumn?: string | number | undefined;
-  /** @internal */
-  readonly wording?: Wording;
 }
 
 /** Reads the start of a file of entries. Throws `file_invalid` or an error of `RowFile.chunks`. */
@@ -190,13 +163,9 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
   const selectors = hasColumns ? [keyColumn, valueColumn].filter((column) => column !== undefined) : undefined;
-  const { table: found, exported } = await readEntryTable(file, {
-    format,
-    headerLine,
-    selectors,
-    usualNames: ['key', 'value'],
-  });
-  const table = withAddressCheck(found, options.onWarning);
+  const header = { format, headerLine, selectors, usualNames: ['key', 'value'] };
+  const { table: found, exported } = await readTreeTable(file, 'entries', header);
+  const table = withAddressCheck(found, options);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
   const invalid = (remedy: string) => new ZkraftError('file_invalid', table.summary, { field: 'key-column', remedy });
   if (keys === undefined) throw invalid(selectColumns);
@@ -222,13 +191,7 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
       mayCountRows && `column 1 is read as the keys; if it numbers the rows, ${pass} ${option('key-column')} 2`,
     ].find((text) => typeof text === 'string'),
     skipped: table.skipped,
-    locate: (place) =>
-      table.locate({
-        value: undefined,
-        number: place,
-        line: table.first?.line && place,
-        elementLine: elementLines[place],
-      }),
+    locate: (number) => table.locate({ number, line: table.first?.line && number, elementLine: elementLines[number] }),
     async *batches() {
       function entryOf(row: Row) {
         if (row.line === undefined) elementLines[row.number] = row.elementLine;

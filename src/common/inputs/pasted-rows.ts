@@ -5,12 +5,16 @@ import type { ErrorCode } from '../core/error-table.ts';
 import { ZkraftError } from '../core/errors.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { explainCell } from './cell-values.ts';
-import { numeralOf, splitRow } from './rows.ts';
+import { DELIMITERS, splitRecords, unquote } from './delimited.ts';
+import { numeralOf } from './json-layouts.ts';
 
 /** Splits a line of a CSV file or a JSON array. Spaces separate values only if nothing else does. */
 async function cellsOf(text: string): Promise<string[]> {
   const line = text.trim().replace(/^\[(.*)\],?$/s, '$1');
-  const cells = (await splitRow(line)).map((cell) => cell.trim());
+  const delimiter = DELIMITERS.find((candidate) => unquote(line.trim()).includes(candidate)) ?? ',';
+  // Broken quotes stay in the cells.
+  const [split = line.split(delimiter)] = await splitRecords([line.trim()], delimiter);
+  const cells = split.map((cell) => cell.trim());
   return cells.length > 1 ? cells : line.includes('"') ? [cells[0] ?? ''] : line.split(/ +/);
 }
 

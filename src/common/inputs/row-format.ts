@@ -1,8 +1,8 @@
 /** Guesses the format of a file of rows from its name and its start, and chooses the parser. */
 import { parseDelimited } from './delimited.ts';
-import { type Head, type HeaderOptions, readHead } from './header.ts';
+import { type Head, type HeaderOptions, PLAIN_LIST, readHead } from './header.ts';
 import { startsJsonInString, treeInString, type Unwrapped, unwrap } from './json-layouts.ts';
-import { linesOfMembers, parseArray, parseExactly, parseJsonLines, readDocument } from './json-rows.ts';
+import { linesOfMembers, parseArray, parseJsonLines, quoteNumbers, readDocument, tryParse } from './json-rows.ts';
 import { type ParsedRow, type Parser, ROW_CHARS_MAX, type RowFile, textsOf } from './row-source.ts';
 
 export const ROW_FORMATS = ['csv', 'json', 'jsonl', 'lines'] as const;
@@ -19,7 +19,7 @@ export interface RowOptions extends HeaderOptions {
   readonly rows?: Unwrapped;
 }
 
-interface Layout extends Omit<Unwrapped, 'values' | 'container'>, Pick<Head, 'names' | 'skipped'> {
+interface Layout extends Omit<Unwrapped, 'values' | 'container'>, Pick<Head, 'names' | 'skipped' | 'isUsed'> {
   readonly format: RowFormat;
   readonly parse: Parser;
 }
@@ -45,10 +45,8 @@ export async function detectLayout(
     const document = await readDocument(file);
     return inMemory(options.unwrap?.(document) ?? unwrap(document, options, file));
   }
-  const found: Head =
-    format === 'lines'
-      ? { delimiter: undefined, isTable: false, linesBefore: 0 }
-      : await readHead(file, options, format === 'csv' || /\.[ct]sv$/i.test(file.path));
+  const isCsv = format === 'csv' || /\.[ct]sv$/i.test(file.path);
+  const found = format === 'lines' ? PLAIN_LIST : await readHead(file, options, isCsv);
   const descriptions = { '\t': 'tab-separated values', ';': 'CSV (separated by semicolons)', ',': 'CSV' };
   return {
     ...found,
@@ -64,7 +62,7 @@ function jsonFormatOf({ path }: RowFile, head: string): RowFormat | undefined {
   // A title or a name in brackets begins with a letter.
   if (!/^\s*(\{|\[(?!\p{L}))/u.test(head)) return undefined;
   const [firstLine = '', ...others] = head.trim().split(/[\r\n]+/, 2);
-  return others.length > 0 && parseExactly(firstLine) ? 'jsonl' : 'json';
+  return others.length > 0 && tryParse(quoteNumbers(firstLine)) ? 'jsonl' : 'json';
 }
 
 function inMemory({ values, container = values, ...layout }: Unwrapped): Layout {

@@ -47,6 +47,13 @@ export type Parser = (onRead?: OnRead) => AsyncGenerator<ParsedRow[], void>;
 export const isRecord = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
+/** Returns the member or element of a JSON value at a path, if there is one. */
+export const memberAt = (value: unknown, path: readonly string[]): unknown =>
+  path.reduce(
+    (parent, key) => (typeof parent === 'object' ? (parent as Record<string, unknown> | null)?.[key] : undefined),
+    value,
+  );
+
 export const invalid = (file: RowFile, problem: string, remedy?: string): ZkraftError =>
   new ZkraftError('file_invalid', `${file.name} ${problem}`, { field: file.field, remedy });
 

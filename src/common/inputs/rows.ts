@@ -8,19 +8,29 @@
 import { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
 import { shellFlag } from '../core/shell-word.ts';
+import { hasExtraCells } from './delimited.ts';
 import { foldName, isNumber } from './header.ts';
 import { convertMap, HEXADECIMAL, isMap, membersOf, numeralOf, type Unwrapped } from './json-layouts.ts';
 import type { Skipped } from './leaf-checks.ts';
 import { BATCH_ROWS, detectLayout, type RowFormat, type RowOptions } from './row-format.ts';
-import { invalid, isPrintable, isRecord, listNames, type OnRead, type ParsedRow, type RowFile } from './row-source.ts';
+import {
+  invalid,
+  isPrintable,
+  isRecord,
+  listNames,
+  memberAt,
+  type OnRead,
+  type ParsedRow,
+  type RowFile,
+} from './row-source.ts';
 
-export { splitRow } from './delimited.ts';
-export { isOpenZeppelinDump, numeralOf, type Unwrapped } from './json-layouts.ts';
 export { ROW_FORMATS, type RowFormat, type RowOptions } from './row-format.ts';
 export { isRecord, type OnRead, type RowFile } from './row-source.ts';
 
 /** Number of bad rows that one error reports. */
-const ERRORS_MAX = 5;
+export const ERRORS_MAX = 5;
+/** Number of columns that are listed. A level of a tree, which looks like a row, can be far wider. */
+const COLUMNS_MAX = 2 ** 19;
 
 export interface Row extends ParsedRow {
   /** Position among the rows, from 0. A header is not a row. */
@@ -38,6 +48,7 @@ export interface RowTable extends Pick<Unwrapped, 'shape'> {
   readonly columns: readonly string[];
   /** The first row, unless the file has none. */
   readonly first: Row | undefined;
+  readonly hasOneRow: boolean;
   readonly skipped: Skipped | undefined;
   /** The lines of the first comments that may be members, among the lines that have been read. */
   readonly commentedOut: ReadonlySet<number>;
@@ -49,11 +60,11 @@ export interface RowTable extends Pick<Unwrapped, 'shape'> {
    */
   column(selector: string | number, user: string): (row: Row) => unknown;
   /** Returns the place of a row for error messages, such as `a.csv, line 7`. */
-  locate(row: Row): string;
+  locate(row: Omit<Row, 'value'>): string;
   /** Reads the file from its start. Throws `file_invalid` or an error of `RowFile.chunks`. */
   batches(onRead?: OnRead): AsyncGenerator<Row[], void>;
-  /** Adds to the `error` of a row the next errors that `check` throws for later rows, each on a line of its own. */
-  addLaterErrors(error: ZkraftError, row: Row, check: (row: Row) => unknown, onRead?: OnRead): Promise<ZkraftError>;
+  /** Follows `convertRows` through the rows, as long as none has an error. */
+  readonly check?: { onRows(rows: readonly Row[]): void; onEnd(): void };
 }
 
 /** Returns an option with a column as its value, as the user gives it in a shell or in a form. `option` names the option. */
@@ -70,31 +81,27 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   function onCommentedOut(line: number): void {
     if (commentedOut.size < ERRORS_MAX) commentedOut.add(line);
   }
-  const {
-    format,
-    description,
-    shape,
-    parse,
-    names: header,
-    skipped,
-  } = await detectLayout(file, options, onCommentedOut);
+  const layout = await detectLayout(file, options, onCommentedOut);
+  const { format, description, shape, parse, names: header, skipped } = layout;
   const start: ParsedRow[] = [];
   for await (const batch of parse()) {
     start.push(...batch.slice(0, 2));
     if (start.length >= 2) break;
   }
+  const hasOneRow = start.length === 1;
   const value = header ?? start[0]?.value;
   const keys = isRecord(value) ? Object.keys(value) : [];
   // Integers can name the columns of several rows, but one such object may be a map.
-  if (shape !== 'map' && (start.length === 1 ? isMap(value) : keys.some((key) => HEXADECIMAL.test(key)))) {
+  if (shape !== 'map' && (hasOneRow ? isMap(value) : keys.some((key) => HEXADECIMAL.test(key)))) {
     const problem = `looks like ${description} of maps, whose keys are data instead of the names of columns`;
     throw invalid(file, problem, convertMap(format === 'json' ? '.. | arrays[] | objects | ' : ''));
   }
   const members = isRecord(value) ? membersOf(value) : undefined;
   const names = header ?? members?.map(({ path }) => path.join('.'));
-  const width = names?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
+  const width =
+    names?.length ?? layout.isUsed?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
   const [exactly, loosely] = [positionsOf(names), positionsOf(names?.map(foldName))];
-  const columns = Array.from({ length: width }, (_, i) => {
+  const columns = Array.from({ length: Math.min(width, COLUMNS_MAX) }, (_, i) => {
     const name = names?.[i];
     return name && !isNumber(name) && exactly.get(name) === i ? name : String(i + 1);
   });
@@ -102,7 +109,7 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   const numbers = width > 1 ? `, numbered from 1 to ${width}` : '';
   const unnamed = Array.isArray(value) ? ` with ${plural(width, 'unnamed column')}${numbers}` : '';
   const summary = `${file.name} looks like ${description}${names ? ` with the columns ${listNames(names)}` : unnamed}`;
-  function locate({ number, line, elementLine = 1 }: Row): string {
+  function locate({ number, line, elementLine = 1 }: Omit<Row, 'value'>): string {
     if (line !== undefined) return `${file.name}, line ${line}`;
     return `${file.name}, ${elementLine > 1 ? `line ${elementLine}, ` : ''}element ${number}`;
   }
@@ -115,10 +122,8 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     const at = isPosition ? Number(selector) - 1 : positionOf(String(selector));
     if (at === undefined || at === REPEATED) {
       const problem = at === REPEATED ? 'occurs more than once' : 'the file does not have';
-      throw fail(
-        `${user} selects a column that ${problem} (${selector}); ${summary}`,
-        adviceOnColumns(value, String(selector)),
-      );
+      const remedy = adviceOnColumns(value, String(selector));
+      throw fail(`${user} selects a column that ${problem} (${selector}); ${summary}`, remedy);
     }
     if (isPosition && shape === 'object') {
       const remedy = `if it is one row, select its columns by name; if it is a map, ${convertMap()}`;
@@ -129,13 +134,12 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
       throw fail(`${user} must select columns by name, because some keys of the rows are integers; ${summary}`);
     }
     const path = members?.[at]?.path ?? [];
-    const member = (parent: unknown, key: string) => (isRecord(parent) ? parent[key] : undefined);
-    if (!Array.isArray(value)) return (row) => numeralOf(path.reduce(member, row.value));
+    if (!Array.isArray(value)) return (row) => numeralOf(memberAt(row.value, path));
     return (row) => {
       const cells = Array.isArray(row.value) ? row.value : [];
-      if (cells.length === width || (skipped && cells.length < width)) {
-        return numeralOf(format === 'csv' ? cells[at]?.trim() : cells[at]);
-      }
+      const fits =
+        cells.length < width ? skipped : format === 'csv' ? !hasExtraCells(cells, width) : cells.length === width;
+      if (fits) return numeralOf(format === 'csv' ? cells[at]?.trim() : cells[at]);
       const other = skipped ? `the header in line ${skipped.headerLine}` : `the first row (${locate(first as Row)})`;
       const remedy =
         'give every row the same columns; write numbers without separators, and text with a separator in quotes';
@@ -154,66 +158,48 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     }
   }
 
-  async function addLaterErrors(error: ZkraftError, after: Row, check: (row: Row) => unknown, onRead?: OnRead) {
-    const errors = [error];
-    try {
-      reading: for await (const rows of batches(onRead)) {
-        for (const row of rows) {
-          try {
-            if (row.number > after.number) check(row);
-          } catch (thrown) {
-            errors.push(ZkraftError.from(thrown));
-          }
-          if (errors.length === ERRORS_MAX) break reading;
-        }
-      }
-    } catch (thrown) {
-      if (ZkraftError.from(thrown).code !== 'file_invalid') throw thrown;
-      errors.push(ZkraftError.from(thrown));
-    }
-    const isRepeated = ({ remedy }: ZkraftError, i: number) => errors.slice(0, i).some((it) => it.remedy === remedy);
-    const lines = errors.map((it, i) => (isRepeated(it, i) ? it.problem : it.message));
-    if (errors.length === ERRORS_MAX) lines.push('Later rows were not checked');
-    return errors.length === 1 ? error : new ZkraftError(error.code, lines, { field: error.field, quotes: error });
-  }
-
   function find(name: string): string | undefined {
     const at = positionOf(name);
     // `column` explains why a repeated name cannot be used.
     return at === REPEATED ? name : at === undefined ? undefined : columns[at];
   }
   const first = start[0] && { ...start[0], number: 0 };
-  return {
-    format,
-    shape,
-    summary,
-    columns,
-    first,
-    skipped,
-    commentedOut,
-    find,
-    column,
-    locate,
-    batches,
-    addLaterErrors,
-  };
+  return { format, shape, summary, columns, first, hasOneRow, skipped, commentedOut, find, column, locate, batches };
 }
 
-/** Yields the rows of a table with their converted values. If `convert` throws, throws the errors of the first bad rows. */
+/** Yields the rows of a table with their converted values. If `convert` throws, throws the errors of the first bad rows, a line each. */
 export async function* convertRows<T>(
   table: RowTable,
   convert: (row: Row) => T,
   onRead?: OnRead,
 ): AsyncGenerator<{ rows: Row[]; values: T[] }, void> {
-  for await (const rows of table.batches(onRead)) {
-    const values: T[] = [];
-    try {
-      for (const row of rows) values.push(convert(row));
-    } catch (thrown) {
-      throw await table.addLaterErrors(ZkraftError.from(thrown), rows[values.length] as Row, convert, onRead);
+  const errors: ZkraftError[] = [];
+  try {
+    for await (const rows of table.batches(onRead)) {
+      const values: T[] = [];
+      for (let at = 0; at < rows.length && errors.length < ERRORS_MAX; at++) {
+        try {
+          values.push(convert(rows[at] as Row));
+        } catch (thrown) {
+          errors.push(ZkraftError.from(thrown));
+        }
+      }
+      if (errors.length === ERRORS_MAX) break;
+      if (errors.length > 0) continue;
+      table.check?.onRows(rows);
+      yield { rows, values };
     }
-    yield { rows, values };
+  } catch (thrown) {
+    if (errors.length === 0 || ZkraftError.from(thrown).code !== 'file_invalid') throw thrown;
+    errors.push(ZkraftError.from(thrown));
   }
+  const [first] = errors;
+  if (first === undefined) return table.check?.onEnd();
+  const lines = errors.map((it, i) =>
+    errors.slice(0, i).some(({ remedy }) => remedy === it.remedy) ? it.problem : it.message,
+  );
+  if (errors.length === ERRORS_MAX) lines.push('Later rows were not checked');
+  throw errors.length === 1 ? first : new ZkraftError(first.code, lines, { field: first.field, quotes: first });
 }
 
 const REPEATED = -1;

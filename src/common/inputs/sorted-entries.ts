@@ -5,7 +5,8 @@
 
 import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
-import { checkExportedShape, isReader, type Skipped, type StatedTree, type Wording } from './leaf-checks.ts';
+import { checkExportedShape, isReader, type Skipped, type StatedTree } from './leaf-checks.ts';
+import type { Wording } from './wording.ts';
 
 /** A key and its value, each a bigint or a decimal or 0x string. The value defaults to 1. */
 export interface Entry {

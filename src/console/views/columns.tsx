@@ -4,7 +4,7 @@ import { POSEIDON_INPUTS_MAX } from '../../common/core/index.ts';
 import type { Wording } from '../../common/inputs/core.ts';
 import type { EntryOptions, LeafOptions } from '../../common/inputs/leaf-text.ts';
 import { columnLabel, type RowOptions, type RowTable } from '../../common/inputs/rows.ts';
-import { type LeafTable, readEntryTable, readLeafTable } from '../../common/inputs/tree-exports.ts';
+import { readTreeTable, type TreeTable } from '../../common/inputs/tree-exports.ts';
 import { Table } from '../components.tsx';
 import { rowFileOf, useFileReading } from '../files.ts';
 import { Field, Select } from '../forms.tsx';
@@ -37,11 +37,11 @@ const LABELS: Readonly<Record<string, string>> = {
 export const FORM_WORDING: Wording = {
   option: (flag) => LABELS[flag] ?? flag,
   pass: 'choose',
-  rerun: (mode) =>
-    mode.startsWith('start')
-      ? `set ${mode.replace('start', `${LABELS.start} to`)}. `
-      : 'sync the tree, which requires the command line or the SDK. ',
-  canMerge: false,
+  rerun(options) {
+    if (options.mode === 'start') return { text: `set ${LABELS.start} to ${options.start}` };
+    if (options.mode === 'consent') return { text: 'import the file again, and answer the question' };
+    return options.mode === 'sync' ? { text: 'sync the tree, which requires the command line or the SDK' } : undefined;
+  },
 };
 
 type Selector = string | number | undefined;
@@ -51,12 +51,12 @@ export interface Choices extends LeafOptions, EntryOptions {
   readonly hasNoValues?: boolean;
 }
 
-export interface Layout extends LeafTable {
+export interface Layout extends TreeTable {
   readonly samples: readonly { readonly column: string; readonly values: readonly string[] }[];
 }
 
 async function layoutOf(file: File, isSparse: boolean, options: RowOptions): Promise<Layout> {
-  const found = await (isSparse ? readEntryTable : readLeafTable)(rowFileOf(file), options);
+  const found = await readTreeTable(rowFileOf(file), isSparse ? 'entries' : 'leaves', options);
   const { table } = found;
   const rows: NonNullable<typeof table.first>[] = [];
   for await (const batch of table.batches()) {

@@ -78,7 +78,8 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
   const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, isSparse ? ['key'] : undefined);
   const { table, exported } = layout.data ?? {};
   const choices: Choices = { ...(layout.data && defaultsOf(layout.data, isSparse, tree, known)), ...chosen };
-  const options = { ...choices, wording: FORM_WORDING };
+  // A value that is no address becomes a question, through `onWarning`.
+  const options = { ...choices, allowNonAddresses: true, wording: FORM_WORDING };
   const used = isSparse ? [choices.keyColumn, choices.valueColumn] : (choices.hashColumns ?? [choices.column]);
   const missing = table && (missingChoice(table, choices, isSparse) ?? headerAdvice(table, used, choices));
   // The length that the user can declare for leaves that were hashed elsewhere.
@@ -107,7 +108,10 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
     }
     const reading = { ...options, onRead, onWarning };
     return {
-      leaves: { open: (first = 0) => openLeaves(rowFileOf(source), reading, first, hashRowsInBigInt) },
+      leaves: {
+        open: (first = 0, zeroValue?: bigint) =>
+          openLeaves(rowFileOf(source), reading, first, hashRowsInBigInt, zeroValue),
+      },
       entries: { open: () => openEntries(rowFileOf(source), reading) },
     };
   }

@@ -109,9 +109,15 @@ export class LeafFile implements LeafReader {
     this.#options = options;
   }
 
-  async open(start = 0): Promise<OpenLeaves> {
+  async open(start = 0, zeroValue?: bigint): Promise<OpenLeaves> {
     const file = await openRowFile(this.#path, 'leaves', this.#options.name);
-    const leaves = await openLeaves(file, { onWarning: process.emitWarning, ...this.#options }, start, hashRows);
+    const leaves = await openLeaves(
+      file,
+      { onWarning: process.emitWarning, ...this.#options },
+      start,
+      hashRows,
+      zeroValue,
+    );
     return reportSkipped(leaves, this.#options);
   }
 }

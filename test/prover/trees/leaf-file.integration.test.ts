@@ -115,7 +115,7 @@ describe('the columns of a LeafFile', () => {
     const indexed = { column: 'a', indexColumn: 'i' };
     for (const [content, options, message] of [
       ['address,amount\n987,987', {}, /CSV with the columns address, amount; select the leaves with --column/],
-      ['address,amount\n987,987', { column: 'address,amount' }, /use --hash-columns address,amount; f looks like/],
+      ['address,amount\n987,987', { column: 'address,amount' }, /use --hash-columns address,amount$/],
       ['a,b\n1,9.87E+18', { hashColumns: ['a', 'b'] }, /f, line 2: column b is in scientific/],
       ['email,amount\nann987@example.org,1', { hashColumns: ['email', 'amount'] }, /trees\.md#use-text-in-a-leaf/],
       ['[{"tree":"[[987]]"}]', {}, /element 0: the value is JSON inside a string/],

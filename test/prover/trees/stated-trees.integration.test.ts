@@ -44,8 +44,7 @@ describe('a file of leaves', () => {
       [{ id: '1', treeDepth: 16, fingerprint: ROOT, fingerprintDuration: 3600, members }],
       [{ id: '1', merkleTree, members }],
       [{ data: { group: { id: '1', merkleTree, members: rows } } }, { column: 'identityCommitment' }],
-      [{ tree_depth: '16.0', zero_value: `0x${ZERO.toString(16)}`, data: { members } }],
-      [{ levels: 16, zeroElement: ZERO, elements: members }],
+      [{ depth: '16.0', zero_value: `0x${ZERO.toString(16)}`, data: { members } }],
       [{ _id: 1, merkleTree: { _depth: 16, _arity: 2, _zeroes: [ZERO], _nodes: levels, _root: ROOT } }],
     ] as const) {
       const { root, shape } = await build(document, {}, options);
@@ -69,9 +68,9 @@ describe('a file of leaves', () => {
     }
   });
 
-  it('states nothing through its rows, through null or through an unrelated object', async () => {
+  it('states nothing through its rows, through null or through other names', async () => {
     for (const document of [
-      { root: null, height: 5, previous: { root: '7', depth: 3 }, leaves: leaves.map((leaf) => ({ leaf })) },
+      { root: null, height: 5, block: { stateRoot: '7' }, leaves: leaves.map((leaf) => ({ leaf })) },
       { rows: leaves.map((leaf) => ({ leaf, root: '7', depth: 3 })) },
     ]) {
       assert.equal((await build(document, {}, { column: 'leaf' })).root, imt(8).root);
@@ -90,7 +89,9 @@ describe('a file of leaves', () => {
       [{ root: R }, {}, 'invalid_leaves', /too large for a Poseidon tree/],
       [{ root: 'ab'.repeat(32) }, {}, 'invalid_leaves', /root that is not a decimal or 0x number/],
       [{ depth: 33 }, {}, 'invalid_leaves', /depth that is not an integer of at most 32/],
-      [{ depth: 8, tree: { depth: 9 } }, {}, 'invalid_leaves', /more than one depth/],
+      [{ depth: 8, tree: { depth: 9 } }, {}, 'invalid_leaves', /describes its tree with tree.depth, instead of/],
+      [{ merkle_tree_depth: 9 }, {}, 'invalid_leaves', /describes its tree with merkle_tree_depth, instead of/],
+      [{ previous: { root: '7' } }, {}, 'invalid_leaves', /describes its tree with previous.root, instead of/],
     ] as const) {
       await assert.rejects(build({ ...stated, leaves }, shape), { code, message });
       await assert.rejects(build({ ...stated, leaves }, shape), /pass --leaves-only/);

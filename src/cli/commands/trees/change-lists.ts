@@ -1,5 +1,6 @@
 /** Reads the lists of one change: the file of `trees update --updates`, and the keys of `trees remove --key -`. */
 import {
+  type AddressOptions,
   columnOf,
   convertRows,
   type ErrorCode,
@@ -23,10 +24,15 @@ export type Update = { readonly leaf_index: number; readonly leaf: bigint; reado
 export type EntryUpdate = { readonly key: bigint; readonly value: bigint; readonly place?: string };
 
 /** Reads the columns `key` and `value` of a file, or else its columns `leaf_index` and `leaf`. */
-export async function readUpdates(path: string, { terminal }: CommandContext): Promise<(Update | EntryUpdate)[]> {
+export async function readUpdates(
+  path: string,
+  { terminal }: CommandContext,
+  options: AddressOptions,
+  zeroValue?: bigint,
+): Promise<(Update | EntryUpdate)[]> {
   const file = await openRowFile(path, 'updates', `--updates ${path}`);
   const found = await readRows(file, { selectors: [], usualNames: ['leaf_index', 'leaf', 'key', 'value'] });
-  const table = withAddressCheck(found, (message) => terminal.warn(message));
+  const table = withAddressCheck(found, options, zeroValue);
   if (table.skipped) reportSkipped(terminal, table.skipped);
   // A program that has no updates writes an empty array, whereas one that has failed leaves an empty file.
   if (table.first === undefined && table.format === 'json' && table.columns.length === 0) return [];
@@ -59,15 +65,13 @@ export async function readUpdates(path: string, { terminal }: CommandContext): P
 }
 
 /** Reads one key per line from standard input. If commas separated keys, the values of an export would be deleted as keys. */
-export async function readKeyList(context: CommandContext): Promise<bigint[]> {
+export async function readKeyList(context: CommandContext, options: AddressOptions): Promise<bigint[]> {
   const bytes = Buffer.from(await readStdinText('keys', context));
   async function* chunks(): AsyncGenerator<Uint8Array, void> {
     yield bytes;
   }
   const file: RowFile = { name: 'standard input', path: '', field: 'key', bytes: bytes.length, chunks };
-  const table = withAddressCheck(await readRows(file, { format: 'lines' }), (message) =>
-    context.terminal.warn(message),
-  );
+  const table = withAddressCheck(await readRows(file, { format: 'lines' }), options);
   if (table.first === undefined) throw new ZkraftError('invalid_entry', 'standard input has no keys', { field: 'key' });
   return await readChange(file, table, cellOf(table, '1', 'invalid_entry', parseTreeValue));
 }

@@ -4,6 +4,7 @@ import { parseIndices, parseTreeValue, plural, UPDATES_MAX } from '../../../comm
 import { parseIndex } from '../../framework/numbers.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { ADDRESS_OPTIONS, addressOptionsOf } from '../../shared/trees/leaf-files.ts';
 import { readKey, readMember } from '../../shared/trees/member-flags.ts';
 import { withMember } from '../../shared/trees/members.ts';
 import { type EntryUpdate, readKeyList, readUpdates, type Update } from './change-lists.ts';
@@ -59,6 +60,7 @@ export const update = gatewayCommand(
       .option('updates', stringOption(`CSV or JSON file of up to ${UPDATES_MAX} rows: leaf_index,leaf or key,value`))
       .option('row-length', { ...ROW_LENGTH_OPTION, conflicts: 'row' })
       .option('allow-duplicates', DUPLICATES_OPTION)
+      .options(ADDRESS_OPTIONS)
       .options(CHANGE_OPTIONS)
       .check(({ index, key, updates, cursor }) => {
         if ((index ?? key ?? updates ?? cursor) !== undefined) return true;
@@ -70,7 +72,17 @@ export const update = gatewayCommand(
   async (argv, context) => {
     const { client, terminal } = context;
     const { tree, index, key, value = '1' } = argv;
-    const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates, context);
+    let rows: (Update | EntryUpdate)[] = [];
+    if (argv.updates !== undefined) {
+      // Without the read scope, only 0 is known to mark a removal.
+      const before = await client.getTree(tree, { retriesMax: 0 }).catch(() => undefined);
+      rows = await readUpdates(
+        argv.updates,
+        context,
+        addressOptionsOf(argv, terminal),
+        BigInt(before?.zero_value ?? 0),
+      );
+    }
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseTreeValue(value, '--value', 'invalid_entry') });
     }
@@ -117,6 +129,7 @@ export const remove = gatewayCommand(
       .option('row', rowOption('index', 'key'))
       .option('index', stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`))
       .option('key', keyOption(`Up to ${UPDATES_MAX} keys, with commas between them`, 'index'))
+      .options(ADDRESS_OPTIONS)
       .options(CHANGE_OPTIONS)
       .example('$0 trees remove members --leaf - < leaf.txt', 'Remove a member wherever it occurs')
       .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
@@ -138,7 +151,8 @@ export const remove = gatewayCommand(
     }
     if (key === undefined) throw usageError('specify --leaf, --row, --index or --key (see zkraft trees remove --help)');
     const parse = (text: string, i: number) => parseTreeValue(text.trim(), `key ${i + 1} of --key`, 'invalid_entry');
-    const keys = key === '-' ? await readKeyList(context) : key.split(',').map(parse);
+    const keys =
+      key === '-' ? await readKeyList(context, addressOptionsOf(argv, context.terminal)) : key.split(',').map(parse);
     if (keys.length > UPDATES_MAX) {
       throw usageError(
         `--key has more than ${UPDATES_MAX} keys, which is the limit of one change`,

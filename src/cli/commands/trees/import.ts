@@ -4,6 +4,7 @@ import {
   describeConcerns,
   FLAG_WORDING,
   type LeafReader,
+  rerunFlags,
   rollbackCommand,
   shapeFlags,
   shellWord,
@@ -102,21 +103,24 @@ export const importFile = gatewayCommand(
       progress.count(done, total, unit);
     }
     const onRead = (bytes: number, total: number) => stage === 'Validating' && progress.update(bytes / total, '');
-    const rerun: Wording['rerun'] = (mode) =>
-      mode.startsWith('start') && argv['index-column'] !== undefined
-        ? `renumber its rows to continue the tree, and add --${mode}. `
-        : `run:\n  ${importCommand(args, mode)}${argv.sync && argv.yes ? ' --yes' : ''}\n`;
     const modes: string[] = MODE_FLAGS.filter((flag) => argv[flag]);
     const start = integerFlag(argv, 'start') ?? 0;
     if (start > 0) modes.push(`start ${start}`);
-    const confirmed = importCommand(args, [...modes, 'yes'].join(' --'));
+    const confirmed = importCommand(args, `--${[...modes, 'yes'].join(' --')}`);
+    const rerun: Wording['rerun'] = (options) => {
+      if (options.mode === 'consent') return { text: 'run', command: confirmed };
+      const flags = rerunFlags(options);
+      if (options.mode === 'start' && argv['index-column'] !== undefined)
+        return { text: `renumber its rows to continue the tree, and add ${flags}` };
+      return { text: 'run', command: importCommand(args, argv.sync && argv.yes ? `${flags} --yes` : flags) };
+    };
     let latest: Tree | undefined;
     let lastFailure: string | undefined;
     const options: ImportOptions = {
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
-      wording: { ...FLAG_WORDING, rerun, consenting: `to confirm that, run:\n  ${confirmed}\n` },
+      wording: { ...FLAG_WORDING, rerun },
       restore_members: argv.yes,
       reuse_positions: argv.yes,
       confirm: (changes) =>
@@ -186,10 +190,10 @@ function interrupted(tree: Tree | undefined): ZkraftError {
 }
 
 /** Returns the running import command in another mode, for a POSIX shell. It has no `--yes`, so it first shows the changes. */
-function importCommand(args: readonly string[], mode: string): string {
+function importCommand(args: readonly string[], flags: string): string {
   const replaced = new RegExp(`^--(${MODE_FLAGS.join('|')}|start|yes)(=|$)`);
   const words = args.filter((word, i, all) => !replaced.test(word) && all[i - 1] !== '--start').map(shellWord);
-  return `zkraft ${words.join(' ')} --${mode}`;
+  return `zkraft ${words.join(' ')} ${flags}`;
 }
 
 function changeLines(changes: SyncChanges): string[] {

@@ -184,10 +184,16 @@ const describeState = ({ size, sequence, root }: TransitionState): string =>
   `Size ${size}, next sequence number ${sequence}, root ${root}`;
 
 /** Reads `--append` or `--changes`. `MerkleTree.applyChanges` validates the result. */
-async function readEdits({ append, changes, 'leaves-only': leavesOnly }: LocalChainArgs): Promise<TreeEdit[]> {
+async function readEdits(argv: LocalChainArgs): Promise<TreeEdit[]> {
+  const { append, changes, 'leaves-only': leavesOnly, 'allow-non-addresses': allowNonAddresses } = argv;
   const { LeafFile } = await import('../../../prover/internal.ts');
   if (append !== undefined) {
-    return [{ type: 'append', leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}`, leavesOnly }) }];
+    return [
+      {
+        type: 'append',
+        leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}`, leavesOnly, allowNonAddresses }),
+      },
+    ];
   }
   if (changes === undefined) throw usageError('specify the changes with --append or --changes');
   const json = await readJson(changes, 'changes');

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';
-import type { EntryReader, LeafReader, Skipped } from '../../../common/index.ts';
+import type { AddressOptions, EntryReader, LeafReader, Skipped } from '../../../common/index.ts';
 import {
   checkTreeKind,
   type OnRead,
@@ -18,6 +18,10 @@ import type { Terminal } from '../../framework/terminal.ts';
 
 /** The sample file that the examples in the help cite, relative to the root of the package. */
 const SAMPLE_LEAVES = 'examples/leaves.json';
+
+export const ADDRESS_OPTIONS = {
+  'allow-non-addresses': { type: 'boolean', describe: 'Accept other values in a column of 0x addresses', hidden: true },
+} as const;
 
 const FILE_OPTIONS = {
   column: stringOption('Column that holds the leaves: a name, or a number starting at 1'),
@@ -50,7 +54,8 @@ export const LEAF_FLAGS = ['leaves', ...Object.keys(FILE_OPTIONS)];
 /** The flags that `entryFlags` adds. */
 export const ENTRY_FLAGS = [...Object.keys(ENTRY_OPTIONS), 'kind'];
 
-export interface LeafArgs extends Partial<InferredOptionTypes<typeof FILE_OPTIONS & typeof ENTRY_OPTIONS>> {
+export interface LeafArgs
+  extends Partial<InferredOptionTypes<typeof FILE_OPTIONS & typeof ENTRY_OPTIONS & typeof ADDRESS_OPTIONS>> {
   readonly leaves?: string | undefined;
 }
 
@@ -65,7 +70,8 @@ export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column
         `File of leaves: one per line, CSV, JSON or a tree library's export. ${SAMPLE_LEAVES} falls back to the sample in the package`,
       ),
     )
-    .options(FILE_OPTIONS);
+    .options(FILE_OPTIONS)
+    .options(ADDRESS_OPTIONS);
   for (const flag of Object.keys(FILE_OPTIONS)) {
     if (!shown.includes(flag)) flags.hide(flag);
   }
@@ -114,13 +120,18 @@ export const memberColumnsOf = (argv: LeafArgs) => ({
   hashColumns: argv['hash-columns']?.split(',').map((name) => name.trim()),
 });
 
+export const addressOptionsOf = (argv: Pick<LeafArgs, 'allow-non-addresses'>, terminal: Terminal): AddressOptions => ({
+  allowNonAddresses: argv['allow-non-addresses'],
+  onWarning: (message) => terminal.warn(message),
+});
+
 /** Names the lines that were read as a header or a title. If one of them might be a row, `--json` does not hide that. */
 export const reportSkipped = (terminal: Terminal, { report, isCertain }: Omit<Skipped, 'headerLine'>): void =>
   isCertain ? terminal.note(report) : terminal.warn(report);
 
 /** Returns the file that the flags select. Opening it prints any warning about the file. */
 export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): LeafReader {
-  async function open(start?: number) {
+  async function open(start?: number, zeroValue?: bigint) {
     const { LeafFile } = await import('../../../prover/internal.ts');
     const leaves = await new LeafFile(leafPathOf(argv.leaves ?? ''), {
       name: `--leaves ${argv.leaves}`,
@@ -131,9 +142,9 @@ export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead):
       fileOrder: argv['file-order'],
       leavesOnly: argv['leaves-only'],
       onRead,
-      onWarning: (message) => terminal.warn(message),
+      ...addressOptionsOf(argv, terminal),
       onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
-    }).open(start);
+    }).open(start, zeroValue);
     if (leaves.warning !== undefined) terminal.warn(leaves.warning);
     return leaves;
   }
@@ -151,7 +162,7 @@ export function entryFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead)
       valueColumn,
       leavesOnly: argv['leaves-only'],
       onRead,
-      onWarning: (message) => terminal.warn(message),
+      ...addressOptionsOf(argv, terminal),
     });
     if (entries.skipped) reportSkipped(terminal, entries.skipped);
     if (entries.warning !== undefined) terminal.warn(entries.warning);

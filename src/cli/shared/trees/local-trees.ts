@@ -39,7 +39,8 @@ export async function buildTree(
   const onRead = (bytes: number, bytesTotal: number): void => {
     fractionRead = bytes / bytesTotal;
   };
-  const file = argv.leaves === undefined ? undefined : await leafFileOf(argv, terminal, onRead).open();
+  const file =
+    argv.leaves === undefined ? undefined : await leafFileOf(argv, terminal, onRead).open(0, shape.zeroValue);
   const progress = terminal.progress('Tree');
   const tree = await MerkleTree.build({
     leaves: file ? { open: async () => file } : [],
