@@ -167,15 +167,12 @@ describe('readRows', () => {
     for (const wrap of [(rows: string) => `[${rows}]`, (rows: string) => `{"rows":[${rows}]}`]) {
       const fileWith = (unused: string) => wrap(`{"a":1},\n{"a":2,"x":${unused}}`);
       // The first is not even valid JSON.
-      for (const unused of ['['.repeat(parts), `[${'{},'.repeat(parts)}1]`, `{${keys}}`])
+      for (const unused of ['['.repeat(parts), `[${'1,'.repeat(parts)}1]`, `{${keys}}`])
         await assert.rejects(
           read(fileWith(unused), ['a'], {}, 2 ** 16),
           isCodedError('file_invalid', /row with more than .* in line 2/),
         );
-      assert.deepEqual(await read(fileWith(`["${':['.repeat(parts)}"${',1'.repeat(parts)}]`), ['a'], {}, 2 ** 16), [
-        ['1'],
-        ['2'],
-      ]);
+      assert.deepEqual(await read(fileWith(`"${':[\\"'.repeat(parts)}\\\\"`), ['a'], {}, 2 ** 16), [['1'], ['2']]);
       assert.equal((await read(wrap(`${'[1],'.repeat(parts)}[1]`), ['1'], {}, 2 ** 16)).length, parts + 1);
     }
   });

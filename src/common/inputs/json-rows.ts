@@ -5,8 +5,11 @@ import { invalid, isRecord, linesOf, type OnRead, type ParsedRow, type RowFile, 
 /** Limits on the JSON that is parsed at once: a top-level object, or one element of a top-level array. */
 const JSON_CHARS_MAX = 2 ** 28;
 const JSON_VALUES_MAX = 2 ** 24;
-/** Maximum number of objects, arrays and members in one row. Each needs far more memory than its text. */
+/** Maximum number of members and nested values in one row. Each needs far more memory than its text. */
 const ROW_PARTS_MAX = 2 ** 19;
+/** A JSON string, or the start of one. A loop over its escapes could overflow the stack. */
+const STRING = /"[^"\\]*"|".*?(?<!\\)(?:\\\\)*"|".*/.source;
+const STRING_OR_NUMBER = new RegExp(`${STRING}|-?\\d[\\d.eE+-]*`, 'gs');
 const SEVERAL_VALUES = "if it is a series of values, as jq '.[]' writes, convert it to JSON Lines with jq -c .";
 
 /** Parses JSON Lines. Skips empty lines and comments, and passes the line of a comment that may be a row to `onCommentedOut`. */
@@ -68,7 +71,7 @@ export async function readDocument(file: RowFile): Promise<Record<string, unknow
  */
 async function* scan(file: RowFile, lines?: number[], onRead?: OnRead): AsyncGenerator<string, void> {
   let [quoted, rest, previous] = ['', '', ''];
-  let [line, depth, values, rowParts] = [1, 0, 0, 0];
+  let [line, depth, values, rowParts, stringStart] = [1, 0, 0, 0, 0];
   /** The depth inside the outermost open array, whose elements are rows. */
   let listDepth = Number.POSITIVE_INFINITY;
   let [inString, isEscaped, isBeforeElement] = [false, false, false];
@@ -84,9 +87,14 @@ async function* scan(file: RowFile, lines?: number[], onRead?: OnRead): AsyncGen
         isBeforeElement = false;
       }
       if (isEscaped) isEscaped = false;
-      else if (c === '"') inString = !inString;
-      else if (inString) isEscaped = c === '\\';
-      else if (c === ':') rowParts += 1;
+      else if (inString) {
+        inString = c !== '"';
+        isEscaped = c === '\\';
+      } else if (c === '"') {
+        inString = true;
+        stringStart = i;
+        // In a map, a key with the length of an address starts a row.
+      } else if (c === ':') rowParts = depth < listDepth && i - stringStart > 42 ? 0 : rowParts + 1;
       else if (c === '[' || c === '{') {
         depth += 1;
         rowParts += 1;
@@ -99,13 +107,15 @@ async function* scan(file: RowFile, lines?: number[], onRead?: OnRead): AsyncGen
       } else if (c === ',') {
         comma = i;
         values += 1;
-        if (depth <= listDepth) rowParts = 0;
+        // The elements of a row that is an array do not count, because it may be a level of a tree.
+        rowParts = depth === listDepth ? 0 : rowParts + Number(depth > listDepth + 1);
         isBeforeElement = depth === 1;
         if (isBeforeElement && lines) cut = i;
       }
     }
+    stringStart -= text.length;
     if (rowParts > ROW_PARTS_MAX) {
-      const problem = `has a row with more than ${ROW_PARTS_MAX} objects, arrays and members, in line ${line}`;
+      const problem = `has a row with more than ${ROW_PARTS_MAX} members and nested values, in line ${line}`;
       throw invalid(file, problem, 'remove the data that you do not use from that row');
     }
     // Quoting a long text at once would need a hundred times its size.
@@ -135,11 +145,11 @@ export const linesOfMembers = (container: object): readonly number[] | undefined
 function walk(text: string, document: object, file: RowFile): void {
   const open: { value?: Record<string, object>; lines?: number[]; key?: string; keys?: Map<string, number> }[] = [];
   let line = 1;
-  for (const [token, string] of text.matchAll(/"([^"\\]*(?:\\.[^"\\]*)*)"|[[{,]\s*|[\]}]|\s+/g)) {
+  for (const [token] of text.matchAll(new RegExp(`${STRING}|[[{,]\\s*|[\\]}]|\\s+`, 'gs'))) {
     const parent = open.at(-1);
-    if (string === undefined) line += token.match(/\r\n?|\n/g)?.length ?? 0;
-    if (string !== undefined && parent?.keys && parent.key === undefined) {
-      const key: string = string.includes('\\') ? JSON.parse(token) : string;
+    if (token[0] !== '"') line += token.match(/\r\n?|\n/g)?.length ?? 0;
+    if (token[0] === '"' && parent?.keys && parent.key === undefined) {
+      const key: string = token.includes('\\') ? JSON.parse(token) : token.slice(1, -1);
       const name = ADDRESS.test(key) ? key.toLowerCase() : key;
       if (parent.keys.has(name)) {
         const problem = `has a JSON object whose members ${parent.keys.get(name)} and ${parent.keys.size}, numbered from 0, have the same key`;
@@ -165,8 +175,6 @@ function walk(text: string, document: object, file: RowFile): void {
     }
   }
 }
-
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g;
 
 /** Puts the numbers of JSON text in quotes. The text must not begin inside a string. */
 export const quoteNumbers = (text: string): string =>
