@@ -107,10 +107,31 @@ describe('the lists of a stored tree', () => {
     for (const content of ['0,4', '']) await assertRefused(update(content), /name its columns/);
 
     await client.createTree({ name: 'map', kind: 'sparse' });
-    await assertRefused(update('key,value\n1,5\n0x1,6', 'map'), /line 3 has the same key as .*line 2/);
+    await assertRefused(update('key,value\n1,5\n0x1,6', 'map'), /line 3: the key is the same as in .*line 2/);
     await run(update('key,value\n1,5', 'map'));
     assert.equal(await rootOf('map'), (await SparseMerkleTree.build({ entries: [{ key: 1n, value: 5n }] })).root);
     await assertRefused('trees remove map --key -', /standard input, line 4: .*formula/, '\n# old\r1\r#N/A');
+  });
+
+  it("a column of addresses may hold the tree's zero value, and another value only with a flag", async () => {
+    const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`);
+    const list = file('wallets.txt', `${a}\n9\n${b}\n`);
+    await run(`trees root --depth 8 --zero-value 9 --leaves ${list}`);
+    await run(`trees import wallets --depth 8 --zero-value 9 --leaves ${list}`);
+    await run(`trees update wallets --updates ${file('swap.csv', `leaf_index,leaf\n0,9\n2,${c}`)} --yes`);
+    const { root } = await MerkleTree.build({ leaves: [9n, 9n, c as string], depth: 8, zeroValue: 9n, threads: 0 });
+    assert.equal(await rootOf('wallets'), root);
+
+    for (const [command, stdin] of [
+      [`trees root --leaves ${list}`],
+      [`trees import mixed --depth 8 --leaves ${list}`],
+      [`trees import keys --kind sparse --depth 161 --entries ${list}`],
+      [`trees update wallets --yes --updates ${file('odd.csv', `leaf_index,leaf\n2,7\n0,${a}`)}`],
+      ['trees remove keys --key -', `${a}\n9`],
+    ] as [string, string?][]) {
+      await assertRefused(command, /but not in .* line 2; .* pass --allow-non-addresses/, stdin);
+      assert.match(succeeded(await call(`${command} --allow-non-addresses`, stdin)).stderr, /but not in .* line 2/);
+    }
   });
 
   it('a list beyond the limit of a change is refused before any request', async () => {

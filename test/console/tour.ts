@@ -813,7 +813,7 @@ const keepChoices: Step = async (tab, { client, depth }) => {
   // Neither a second Enter nor a second submission accepts a warning.
   for (let i = 0; i < 2; i++) {
     await tab.button('Create tree').press('Enter');
-    await tab.seeFocused(/an address may be mistyped/);
+    await tab.seeFocused(/holds addresses .* but not in/);
     await page.keyboard.press('Enter');
   }
   assert.ok((await client.trees()).trees.every(({ name }) => name !== 'final-list'));

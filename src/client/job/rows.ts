@@ -13,6 +13,7 @@ import {
   convertRows,
   itemHeaderOf,
   openRowFile,
+  placedError,
   type Row,
   type RowFile,
   type RowOptions,
@@ -79,26 +80,14 @@ export async function checkRows<Item>(
     new ZkraftError('file_invalid', `${file.name} ${problem}`, { field, remedy });
   if (table.first === undefined) throw badFile('has no rows');
   const convert = bind(table);
-  function locatedError(thrown: unknown, row: Row): ZkraftError {
-    const { code, message, ...quotes } = ZkraftError.from(thrown);
-    const place = typeof source === 'string' ? table.locate(row) : `${field}[${row.number}]`;
-    // The reader's own errors name their place.
-    return new ZkraftError(code, code === 'file_invalid' ? message : `${place}: ${message}`, { field, quotes });
-  }
-  function check(row: Row): void {
-    try {
-      convert(row);
-    } catch (thrown) {
-      throw locatedError(thrown, row);
-    }
-  }
+  const locate = typeof source === 'string' ? table.locate : ({ number }: Pick<Row, 'number'>) => `${field}[${number}]`;
   // The directory of an unfinished job holds these digests, so their inputs must stay the same in every release.
   const columns = JSON.stringify(table.columns);
   const whole = createHash('sha256').update(columns);
   // The digests of single rows stay in memory. They are computed now, because the user may edit the file while the job runs.
   const pages: { digests: Buffer; lines: Float64Array }[] = [];
   let count = 0;
-  for await (const { rows: batch } of convertRows(table, check)) {
+  for await (const { rows: batch } of convertRows({ ...table, locate }, (row) => void convert(row), { field })) {
     if (signal?.aborted) throw cancelled(signal);
     count += batch.length;
     if (count > ROWS_MAX) throw badFile(`has more than ${ROWS_MAX} rows`, 'split the file');
@@ -129,7 +118,7 @@ export async function checkRows<Item>(
   }
   const lineOf = (row: number) => (typeof source === 'string' && lines[row] ? lines[row] : undefined);
   const errorAt = (number: number, thrown: unknown) =>
-    locatedError(thrown, { number, line: lineOf(number), value: undefined });
+    placedError(locate({ number, line: lineOf(number) }), thrown, field);
   async function* read(numbers: readonly number[]) {
     let next = 0;
     for await (const batch of table.batches()) {

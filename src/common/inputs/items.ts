@@ -184,19 +184,8 @@ export async function readBatchItems(
   const { name, field } = file;
   const header = { ...itemHeaderOf(options), headerLine: options.headerLine };
   const table = withAddressCheck(await readRows(file, header), options);
-  const itemOf = bindItems(table, options);
-  function convert(row: Row): Item {
-    try {
-      return itemOf(row);
-    } catch (thrown) {
-      const { code, problem, remedy } = ZkraftError.from(thrown);
-      throw code === 'file_invalid'
-        ? thrown
-        : new ZkraftError(code, `${table.locate(row)}: ${problem}`, { field, remedy });
-    }
-  }
   const items: Item[] = [];
-  for await (const { values } of convertRows(table, convert)) {
+  for await (const { values } of convertRows(table, bindItems(table, options), { field })) {
     items.push(...values);
     if (items.length > itemsMax) {
       const remedy = options.wording ? 'split the file' : 'split the file, or prove it with zkraft submit --items';

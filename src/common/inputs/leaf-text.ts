@@ -82,7 +82,7 @@ export async function openLeaves(
     function addValues(row: Row): void {
       for (const cell of cells) values.push(cell(row));
     }
-    for await (const { rows } of convertRows(checked, addValues, onRead)) {
+    for await (const { rows } of convertRows(checked, addValues, { onRead })) {
       yield { rows, leaves: hashColumns ? await hashRows(values.splice(0), cells.length) : values.splice(0) };
     }
   }
@@ -169,14 +169,12 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
   const invalid = (remedy: string) => new ZkraftError('file_invalid', table.summary, { field: 'key-column', remedy });
   if (keys === undefined) throw invalid(selectColumns);
-  const reader = (selector: string | number, part: 'key' | 'value') =>
-    elementReader(table, String(selector), `${part}-column`, wording, part);
-  const keyOf = reader(keys, 'key');
+  const keyOf = elementReader(table, String(keys), 'key-column', wording, 'key');
   function one(row: Row): bigint {
     if (hasColumns || !isRecord(row.value) || Object.keys(row.value).length < 2) return 1n;
     throw invalid(`${table.locate(row)} has more columns, so ${selectColumns}`);
   }
-  const valueIn = values === undefined ? one : reader(values, 'value');
+  const valueIn = values === undefined ? one : elementReader(table, String(values), 'value-column', wording, 'value');
   const ignored =
     values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== table.find(String(keys)));
   const mayCountRows = !hasColumns && values === '2' && /^[01],/.test(String(table.first?.value));
@@ -197,7 +195,7 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
         if (row.line === undefined) elementLines[row.number] = row.elementLine;
         return { key: keyOf(row), value: valueIn(row), place: row.line ?? row.number };
       }
-      for await (const { values } of convertRows(table, entryOf, options.onRead)) yield values;
+      for await (const { values } of convertRows(table, entryOf, options)) yield values;
     },
   };
 }
@@ -231,13 +229,11 @@ function elementReader(
       return parseTreeValue(value, subject);
     } catch (thrown) {
       const { problem, remedy } = explainCell(thrown, value, subject);
-      const mayBeHeader = remedy === TEXT_REMEDY && row.number === 0 && ['csv', 'lines'].includes(table.format);
-      const orHeader =
-        mayBeHeader && !table.skipped?.isCertain
-          ? `if this line is the header, select its columns by name with ${option(flag)}; otherwise `
-          : '';
+      const isFirstLine = row.number === 0 && ['csv', 'lines'].includes(table.format) && !table.skipped?.isCertain;
+      const asHeader = `if this line is the header, select its columns by name with ${option(flag)}; otherwise `;
+      const orHeader = isFirstLine && remedy === TEXT_REMEDY ? asHeader : '';
       const orOne = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
-      throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', `${table.locate(row)}: ${problem}`, {
+      throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', problem, {
         field: part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`,
         remedy: `${orHeader}${remedy}${orOne}`,
       });

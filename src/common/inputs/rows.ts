@@ -78,9 +78,7 @@ export const columnLabel = ({ columns }: Pick<RowTable, 'columns'>, selector: st
 /** Detects the format and the columns of a file. Keeps no file open. Throws like `RowTable.batches`. */
 export async function readRows(file: RowFile, options: RowOptions = {}): Promise<RowTable> {
   const commentedOut = new Set<number>();
-  function onCommentedOut(line: number): void {
-    if (commentedOut.size < ERRORS_MAX) commentedOut.add(line);
-  }
+  const onCommentedOut = (line: number) => commentedOut.size < ERRORS_MAX && commentedOut.add(line);
   const layout = await detectLayout(file, options, onCommentedOut);
   const { format, description, shape, parse, names: header, skipped } = layout;
   const start: ParsedRow[] = [];
@@ -167,11 +165,14 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   return { format, shape, summary, columns, first, hasOneRow, skipped, commentedOut, find, column, locate, batches };
 }
 
-/** Yields the rows of a table with their converted values. If `convert` throws, throws the errors of the first bad rows, a line each. */
+/**
+ * Yields the rows of a table with their converted values. If `convert` throws, throws the errors of the first bad rows,
+ * each on a line with its place, and with `field` in place of their own.
+ */
 export async function* convertRows<T>(
   table: RowTable,
   convert: (row: Row) => T,
-  onRead?: OnRead,
+  { onRead, field }: { onRead?: OnRead | undefined; field?: string } = {},
 ): AsyncGenerator<{ rows: Row[]; values: T[] }, void> {
   const errors: ZkraftError[] = [];
   try {
@@ -181,7 +182,7 @@ export async function* convertRows<T>(
         try {
           values.push(convert(rows[at] as Row));
         } catch (thrown) {
-          errors.push(ZkraftError.from(thrown));
+          errors.push(placedError(table.locate(rows[at] as Row), thrown, field));
         }
       }
       if (errors.length === ERRORS_MAX) break;
@@ -200,6 +201,13 @@ export async function* convertRows<T>(
   );
   if (errors.length === ERRORS_MAX) lines.push('Later rows were not checked');
   throw errors.length === 1 ? first : new ZkraftError(first.code, lines, { field: first.field, quotes: first });
+}
+
+/** Adds the place of a row to an error about it. The reader's own errors, `file_invalid`, already name their place. */
+export function placedError(place: string, thrown: unknown, field?: string): ZkraftError {
+  const error = ZkraftError.from(thrown);
+  const message = error.code === 'file_invalid' ? error.message : `${place}: ${error.message}`;
+  return new ZkraftError(error.code, message, { field: field ?? error.field, quotes: error });
 }
 
 const REPEATED = -1;

@@ -17,23 +17,34 @@ import {
 } from '../../../common/index.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { readStdinText } from '../../framework/stdin.ts';
+import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
 import { reportSkipped } from '../../shared/trees/leaf-files.ts';
 
 /** `place` is the row in `--updates`, for errors. */
 export type Update = { readonly leaf_index: number; readonly leaf: bigint; readonly place?: string };
 export type EntryUpdate = { readonly key: bigint; readonly value: bigint; readonly place?: string };
 
-/** Reads the columns `key` and `value` of a file, or else its columns `leaf_index` and `leaf`. */
+/** Reads the columns `key` and `value` of a file, or else its columns `leaf_index` and `leaf`, for a change of `tree`. */
 export async function readUpdates(
   path: string,
-  { terminal }: CommandContext,
+  tree: string,
   options: AddressOptions,
-  zeroValue?: bigint,
+  { client, terminal }: GatewayContext,
 ): Promise<(Update | EntryUpdate)[]> {
   const file = await openRowFile(path, 'updates', `--updates ${path}`);
-  const found = await readRows(file, { selectors: [], usualNames: ['leaf_index', 'leaf', 'key', 'value'] });
-  const table = withAddressCheck(found, options, zeroValue);
+  const table = await readRows(file, { selectors: [], usualNames: ['leaf_index', 'leaf', 'key', 'value'] });
   if (table.skipped) reportSkipped(terminal, table.skipped);
+  try {
+    return await updatesIn(file, withAddressCheck(table, options));
+  } catch (thrown) {
+    if (ZkraftError.from(thrown).field !== 'allow-non-addresses') throw thrown;
+    // The other value may be the tree's zero value, which removes a member.
+    const { zero_value: zeroValue = 0 } = await client.getTree(tree).catch(() => Promise.reject(thrown));
+    return await updatesIn(file, withAddressCheck(table, options, BigInt(zeroValue)));
+  }
+}
+
+async function updatesIn(file: RowFile, table: RowTable): Promise<(Update | EntryUpdate)[]> {
   // A program that has no updates writes an empty array, whereas one that has failed leaves an empty file.
   if (table.first === undefined && table.format === 'json' && table.columns.length === 0) return [];
   const has = (...names: string[]): boolean => names.every((name) => table.find(name) !== undefined);
@@ -46,7 +57,7 @@ export async function readUpdates(
       const first = rowOfKey.get(entry.key.toString(16)) ?? row;
       rowOfKey.set(entry.key.toString(16), first);
       if (first.number === row.number) return entry;
-      const message = `${table.locate(row)} has the same key as ${table.locate(first)}`;
+      const message = `the key is the same as in ${table.locate(first)}`;
       throw new ZkraftError('invalid_entry', message, { field: 'key', remedy: 'keep one row for each key' });
     });
   }
@@ -76,7 +87,7 @@ export async function readKeyList(context: CommandContext, options: AddressOptio
   return await readChange(file, table, cellOf(table, '1', 'invalid_entry', parseTreeValue));
 }
 
-/** Returns a function that parses a column, and throws errors with this `code` that name the row. */
+/** Returns a function that parses a column, and throws errors with this `code`. */
 function cellOf<T>(table: RowTable, column: string, code: ErrorCode, parse: (value: unknown, name: string) => T) {
   const read = columnOf(table, column, 'the change', parse);
   return (row: Row): T => {
@@ -85,7 +96,7 @@ function cellOf<T>(table: RowTable, column: string, code: ErrorCode, parse: (val
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (error.code === 'file_invalid') throw error;
-      throw new ZkraftError(code, `${table.locate(row)}: ${error.message}`, { field: column, quotes: error });
+      throw new ZkraftError(code, error.message, { field: column, quotes: error });
     }
   };
 }

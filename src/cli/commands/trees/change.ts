@@ -72,17 +72,8 @@ export const update = gatewayCommand(
   async (argv, context) => {
     const { client, terminal } = context;
     const { tree, index, key, value = '1' } = argv;
-    let rows: (Update | EntryUpdate)[] = [];
-    if (argv.updates !== undefined) {
-      // Without the read scope, only 0 is known to mark a removal.
-      const before = await client.getTree(tree, { retriesMax: 0 }).catch(() => undefined);
-      rows = await readUpdates(
-        argv.updates,
-        context,
-        addressOptionsOf(argv, terminal),
-        BigInt(before?.zero_value ?? 0),
-      );
-    }
+    const checks = addressOptionsOf(argv, terminal);
+    const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates, tree, checks, context);
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseTreeValue(value, '--value', 'invalid_entry') });
     }
