@@ -151,10 +151,22 @@ const httpsAgent = tunnelling(new https.Agent(POOL));
 /** Starts a request like `https.request`, through the proxy for `url` if there is one. Throws like `proxyFor`. */
 export function proxiedRequest(url: URL, options: https.RequestOptions): http.ClientRequest {
   const proxy = proxyForUrl(url);
-  const routed = { ...options, tunnel: proxy && (() => openTunnel(proxy, addressOf(url), { signal: options.signal })) };
+  const tunnel = proxy && (() => openTunnel(proxy, addressOf(url), { signal: options.signal }));
+  // Node.js decompresses nothing, and a request without this header accepts every coding (RFC 9110, 12.5.3).
+  const routed = { ...options, tunnel, headers: { ...options.headers, 'accept-encoding': 'identity' } };
   return url.protocol === 'https:'
     ? https.request(url, { ...routed, agent: httpsAgent })
     : http.request(url, { ...routed, agent: httpAgent });
+}
+
+/** Fails `request` with ETIMEDOUT unless its connection, including the TLS handshake, is ready in time. */
+function limitConnecting(request: http.ClientRequest, socket: Socket): void {
+  const isTls = request.protocol === 'https:';
+  if (request.reusedSocket || !(isTls || socket.connecting)) return;
+  const timedOut = () => request.destroy(Object.assign(new Error('connecting timed out'), { code: 'ETIMEDOUT' }));
+  const timer = setTimeout(timedOut, CONNECT_MS);
+  socket.once(isTls ? 'secureConnect' : 'connect', () => clearTimeout(timer));
+  request.once('close', () => clearTimeout(timer));
 }
 
 /**
@@ -175,10 +187,9 @@ export function proxiedFetch(ca?: string, { prefersBuiltIn = false } = {}): type
     // `Headers` trims the values, such as a key that ends with the line break of its file.
     const headers = { 'user-agent': `zkraft/${VERSION}`, ...Object.fromEntries(new Headers(init.headers)) };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const request = proxiedRequest(url, { ca, method, headers, signal: signal ?? undefined, timeout: CONNECT_MS });
-      const timedOut = () => Object.assign(new Error('connecting timed out'), { code: 'ETIMEDOUT' });
+      const request = proxiedRequest(url, { ca, method, headers, signal: signal ?? undefined });
       request
-        .on('timeout', () => request.socket?.connecting && request.destroy(timedOut()))
+        .on('socket', (socket) => limitConnecting(request, socket))
         .on('response', resolve)
         .on('error', (cause) => reject(new TypeError('fetch failed', { cause })))
         .end(body);

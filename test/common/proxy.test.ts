@@ -1,7 +1,9 @@
 /** The rule that selects a proxy, and HTTP requests through one. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import http from 'node:http';
 import { createServer } from 'node:https';
+import net from 'node:net';
 import { it } from 'node:test';
 import { inspect } from 'node:util';
 import { VERSION } from '../../src/common/index.ts';
@@ -39,14 +41,14 @@ it('the error for an invalid proxy URL names the variable but not the credential
   }
 });
 
-it('proxiedFetch trims the values of headers, and names its program', async (t) => {
+it('proxiedFetch trims the values of headers, names its program, and accepts no compression', async (t) => {
   const server = http.createServer(({ headers }, response) => {
-    response.end(JSON.stringify([headers.authorization, headers['user-agent']]));
+    response.end(JSON.stringify([headers.authorization, headers['user-agent'], headers['accept-encoding']]));
   });
   const { port } = await listen(server);
   t.after(() => server.close());
   const response = await proxiedFetch()(`http://127.0.0.1:${port}`, { headers: { authorization: 'Bearer key\n' } });
-  assert.deepEqual(await response.json(), ['Bearer key', `zkraft/${VERSION}`]);
+  assert.deepEqual(await response.json(), ['Bearer key', `zkraft/${VERSION}`, 'identity']);
 });
 
 it('proxiedFetch reuses a tunnel, verifies the server, and can be cancelled while the proxy is silent', async (t) => {
@@ -68,4 +70,40 @@ it('proxiedFetch reuses a tunnel, verifies the server, and can be cancelled whil
   assert.deepEqual(tunnels, [`zk.invalid:${port}`]);
   assert.match(await post('192.0.2.1'), /does not match certificate/);
   assert.match(await post('silent.invalid', { signal: AbortSignal.timeout(20) }), /did not open a tunnel in time/);
+});
+
+it('proxiedFetch gives up a stalled TLS handshake, also in a tunnel', async (t) => {
+  await useEgressProxy(t, 'HTTPS_PROXY');
+  const server = net.createServer();
+  const { port } = await listen(server);
+  t.after(() => server.close());
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  for (const host of ['127.0.0.1', 'zk.invalid']) {
+    const failure = proxiedFetch()(`https://${host}:${port}`).catch((error) => error.cause.code);
+    const [socket] = await once(server, 'connection');
+    await once(socket, 'data');
+    t.mock.timers.tick(10_000);
+    socket.destroy();
+    assert.equal(await failure, 'ETIMEDOUT', host);
+  }
+});
+
+it('proxiedFetch waits for a slow response, on a new connection and on a reused one', async (t) => {
+  const validity = { now: new Date(), days: 1 };
+  const ca = await createCa('test', validity);
+  const respond: http.RequestListener = (request, response) => {
+    t.mock.timers.tick(60_000);
+    response.end(String(request.socket.remotePort));
+  };
+  const servers = {
+    http: http.createServer(respond),
+    https: createServer(await issueCertificate(ca, 'zk', ['127.0.0.1'], validity), respond),
+  };
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  for (const [protocol, server] of Object.entries(servers)) {
+    const { port } = await listen(server);
+    t.after(() => server.close());
+    const clientPort = async () => (await proxiedFetch(ca.cert)(`${protocol}://127.0.0.1:${port}`)).text();
+    assert.equal(await clientPort(), await clientPort());
+  }
 });
