@@ -9,6 +9,7 @@ export * from './inputs/index.ts';
 export * from './join-token.ts';
 // Export only the type, so that commands that do not log avoid loading pino.
 export type { Logger } from './logging/index.ts';
+export { throttledWarning } from './logging/throttled-warning.ts';
 export * from './network.ts';
 export * from './node/index.ts';
 export * from './service-exit.ts';

@@ -6,8 +6,9 @@
  */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { type Logger, messageOf, VERSION } from '../common/index.ts';
+import { type Logger, messageOf, throttledWarning, VERSION } from '../common/index.ts';
 import type { TracedTask } from '../store/index.ts';
+import type { Report } from './tracing-thread.ts';
 
 export interface SpanExport {
   /** Queues the spans of finished tasks. Never throws, and never waits for the collector. */
@@ -27,7 +28,8 @@ export async function startSpanExport(logger: Logger, env = process.env): Promis
   const thread = new Worker(new URL('./tracing-thread.js', import.meta.url), { workerData: VERSION, env });
   const exited = new Promise((resolve) => thread.once('exit', resolve));
   try {
-    await once(thread, 'message');
+    const [warnings] = await once(thread, 'message');
+    for (const reason of warnings) logger.warn({ reason }, 'the export of spans ignores an OTEL_* variable');
   } catch (thrown) {
     logger.warn(
       { reason: messageOf(thrown) },
@@ -35,13 +37,7 @@ export async function startSpanExport(logger: Logger, env = process.env): Promis
     );
     return undefined;
   }
-  let isFailing = false;
-  thread.on('message', (reason: string | undefined) => {
-    if (reason !== undefined && !isFailing)
-      logger.warn({ reason }, 'the collector does not accept spans; they are dropped until it does');
-    if (reason === undefined && isFailing) logger.info('the collector accepts spans again');
-    isFailing = reason !== undefined;
-  });
+  thread.on('message', reportLogger(logger));
   thread.on('error', (error) => logger.error({ err: error }, 'the export of spans has stopped until the next restart'));
   thread.unref();
   return {
@@ -49,10 +45,33 @@ export async function startSpanExport(logger: Logger, env = process.env): Promis
     async close() {
       thread.ref();
       thread.postMessage('close');
-      const timer = setTimeout(() => void thread.terminate(), CLOSE_MS);
+      const timer = setTimeout(() => {
+        logger.warn(`the last spans may be lost, because the collector did not accept them within ${CLOSE_MS} ms`);
+        void thread.terminate();
+      }, CLOSE_MS);
       await exited;
       clearTimeout(timer);
     },
+  };
+}
+
+/** Returns a function that logs the thread's reports: an outage when it begins and ends, and the others at a limited rate. */
+function reportLogger(logger: Logger): (report: Report) => void {
+  const warn = throttledWarning(logger, 'the exporter reports a problem; spans may be lost', 'warnings');
+  const warnOfQueue = throttledWarning(logger, 'spans are dropped, because their queue is full', 'overflows');
+  let droppedTasks = 0;
+  let isFailing = false;
+  return (report) => {
+    if (report.kind === 'warning') return warn({ reason: report.reason });
+    if (report.kind === 'dropped') {
+      droppedTasks += report.tasks;
+      return warnOfQueue({ tasks: droppedTasks });
+    }
+    const reason = report.failure;
+    if (reason !== undefined && !isFailing)
+      logger.warn({ reason }, 'the collector does not accept spans; they are dropped until it does');
+    if (reason === undefined && isFailing) logger.info('the collector accepts spans again');
+    isFailing = reason !== undefined;
   };
 }
 

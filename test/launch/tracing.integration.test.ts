@@ -29,7 +29,7 @@ const TASK: TracedTask = {
 
 function recordingLogger(): { logger: Logger; lines: string[] } {
   const lines: string[] = [];
-  const level = (name: string) => [name, (...args: unknown[]) => lines.push(`${name}: ${args.at(-1)}`)];
+  const level = (name: string) => [name, (...args: unknown[]) => lines.push(`${name}: ${JSON.stringify(args)}`)];
   return { lines, logger: Object.fromEntries(['info', 'warn', 'error'].map(level)) };
 }
 
@@ -64,7 +64,7 @@ test('only a sampled task is exported, once, and a failed one has an error statu
   assert.doesNotMatch(body.toString('latin1'), /987654321|leaf/);
 });
 
-test('an outage is logged once, and a collector that hangs does not prevent closing', async (t) => {
+test('an outage is logged once, and closing abandons a collector that hangs, with a warning', async (t) => {
   const collector = await startCollector(t);
   const { logger, lines } = recordingLogger();
   const env = { OTEL_EXPORTER_OTLP_ENDPOINT: collector.url, OTEL_EXPORTER_OTLP_TIMEOUT: '3600000' };
@@ -78,8 +78,50 @@ test('an outage is logged once, and a collector that hangs does not prevent clos
   await spans.close();
   assert.deepEqual(
     lines.map((line) => line.split(':')[0]),
-    ['warn', 'info'],
+    ['warn', 'info', 'warn'],
   );
+});
+
+test('spans that a collector rejects with status 200 are logged, but not for each request', async (t) => {
+  const collector = await startCollector(t);
+  const { logger, lines } = recordingLogger();
+  const spans = (await startSpanExport(logger, { OTEL_EXPORTER_OTLP_ENDPOINT: collector.url })) ?? assert.fail();
+  // The field partial_success: empty, which means success, and then with rejected_spans and error_message.
+  const rejection = [0x0a, 9, 0x08, 8, 0x12, 5, ...Buffer.from('quota')];
+  for (const [i, body] of [[0x0a, 0], rejection, rejection, []].entries()) {
+    collector.body = Buffer.from(body);
+    spans.add(Array(512).fill(TASK));
+    await until(() => collector.requests.length > i);
+  }
+  await spans.close();
+  assert.match(lines[0] ?? '', /^warn: .*quota/);
+  assert.equal(lines.filter((line) => line.includes('quota')).length, 1);
+});
+
+test('a full queue drops whole tasks, and their number is logged even if no task follows', async (t) => {
+  const collector = await startCollector(t);
+  const { logger, lines } = recordingLogger();
+  const spans = (await startSpanExport(logger, { OTEL_EXPORTER_OTLP_ENDPOINT: collector.url })) ?? assert.fail();
+  t.after(() => spans.close());
+  spans.add(Array(3_000).fill({ ...TASK, timingsMs: { queue: 1, proof: 1, total: 2 } }));
+  await until(() => lines.length > 0);
+  const dropped = Number(/"tasks":(\d+)/.exec(lines[0] ?? '')?.[1]);
+  await until(() => collector.spans().length === 3 * (3_000 - dropped));
+  // The queue has room again.
+  spans.add([{ ...TASK, id: 'later' }]);
+  await until(() => collector.spans().at(-1)?.attributes['zkraft.task.id'] === 'later');
+});
+
+test('each variable that the exporter cannot use is logged at the start', async (t) => {
+  const { url } = await startCollector(t);
+  const { logger, lines } = recordingLogger();
+  const spans = await startSpanExport(logger, {
+    OTEL_EXPORTER_OTLP_ENDPOINT: url,
+    OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE: join(temporaryDirectory('certificates'), 'missing.pem'),
+    OTEL_EXPORTER_OTLP_COMPRESSION: 'zip',
+  });
+  await spans?.close();
+  for (const cause of [/^warn: .*certificate/m, /^warn: .*COMPRESSION/m]) assert.match(lines.join('\n'), cause);
 });
 
 test('nothing starts without a valid endpoint, or if the variables disable it', async (t) => {

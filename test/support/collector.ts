@@ -39,17 +39,18 @@ const decode = (request: Buffer) =>
       })),
   );
 
-/** Starts a collector that lasts until the end of the test. It responds with `status`, or never if that is undefined. */
+/** Starts a collector that lasts until the end of the test. It responds with `status` and `body`, or without a status, never. */
 export async function startCollector(t: TestContext) {
   const collector = {
     url: '',
     status: 200 as number | undefined,
+    body: Buffer.alloc(0),
     requests: [] as (Pick<IncomingMessage, 'url' | 'headers'> & { body: Buffer })[],
     spans: () => collector.requests.flatMap(({ body }) => decode(body)),
   };
   const server = createServer(async (request, response) => {
     collector.requests.push({ url: request.url, headers: request.headers, body: await buffer(request) });
-    if (collector.status !== undefined) response.writeHead(collector.status).end();
+    if (collector.status !== undefined) response.writeHead(collector.status).end(collector.body);
   });
   collector.url = (await listen(server)).url;
   t.after(() => server.close().closeAllConnections());
