@@ -1,7 +1,7 @@
 /** Tests `zkraft tasks export` and the filters of `tasks ls`, and that `verify` and `calldata` read an export. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, beforeEach, type TestContext, test } from 'node:test';
 import { parse } from 'csv-parse/sync';
@@ -28,7 +28,7 @@ const client = createClient({ url: gateway.url });
 const cli = (line: string, env = {}) => callCli(line.split(' '), { ZKRAFT_URL: gateway.url, ...env }, dir);
 const at = (ms: number): string => new Date(FIRST_TIME_MS + ms).toISOString();
 const linesOf = (text: string): ListedTask[] => text.match(/.+/g)?.map((line) => JSON.parse(line)) ?? [];
-const rowsOf = (text: string): Record<string, string>[] => parse(text, { columns: true });
+const rowsOf = (text: string): Record<string, string>[] => parse(text, { columns: true, bom: true });
 
 async function project(rowOf: typeof pending, id: string | undefined, fields: Partial<TaskProjection>) {
   const cluster = await store.scheduling.claimCluster('cluster');
@@ -209,14 +209,16 @@ test('a circuit, a version or a tree that never existed fails, but retired and d
   assert.ok(!readdirSync(dir).includes('never'));
 });
 
-async function csvRows(tasks: readonly Partial<ListedTask>[]): Promise<Record<string, string>[]> {
+async function csvText(tasks: readonly Partial<ListedTask>[]): Promise<string> {
   async function* groups() {
     for (const task of tasks) yield [task as ListedTask];
   }
   let text = '';
   for await (const part of csvOf(groups(), [], () => {})) text += part;
-  return rowsOf(text);
+  return text;
 }
+
+const csvRows = async (tasks: readonly Partial<ListedTask>[]) => rowsOf(await csvText(tasks));
 
 test('the CSV keeps every digit, runs no formula, and has the columns of its last task', async () => {
   const kept = ['17', '0', '1.5', '999999999999999', '0xab', 'a,"b";c\nd', 'Zoë', ''];
@@ -240,6 +242,37 @@ test('the CSV keeps every digit, runs no formula, and has the columns of its las
     ['metadata.-1', 'x'],
     ['metadata.status', ''],
   ]);
+});
+
+test('text that a spreadsheet takes for a date, time, amount, truth value or error is marked, and names are not', async () => {
+  const kept = 'ORD-17|merkle-20|v1.2.3|market 5|May|5 apples|not true|#general|{"a":1}|0x00|1e2e3'.split('|');
+  const marked = [
+    ...'3/4|1-2|12-3456|1.2.3|MAR1|Sept 2|1 March 2026|Mon, 2 Mar 2026|2026-03-01T12:00:00Z|12:30|5 pm|5p'.split('|'),
+    ..."50%|(5)|$5|5 €|USD 5|1,000|1 1/2|1e+21|1E5%|５|17 |true|FALSE|#N/A|#DIV/0!|'quoted".split('|'),
+  ];
+  const rows = await csvRows([...kept, ...marked].map((value) => ({ metadata: { value } })));
+  assert.deepEqual(
+    rows.map((row) => row['metadata.value']),
+    [...kept, ...marked.map((value) => `'${value}`)],
+  );
+});
+
+test("a task's times and UUIDs are never marked", async () => {
+  const task = { task_id: '12345678-1234-4234-8234-123456789e12', created_at: at(0), completed_at: at(1) };
+  const [row] = await csvRows([task]);
+  assert.deepEqual([row?.task_id, row?.created_at, row?.completed_at], Object.values(task));
+});
+
+test('the CSV begins with a byte order mark, and the reader of rows reads it back', async () => {
+  const large = 2n ** 253n + 1n;
+  const text = await csvText([
+    { task_id: 't', named_public_signals: { out: String(large) }, metadata: { name: 'Zoë; "Z", Jr.' } },
+  ]);
+  assert.ok(text.startsWith('\ufefftask_id,'));
+  writeFileSync(join(dir, 'rows.csv'), text);
+  const root = async (flags: string) => succeeded(await cli(`trees root --depth 2 --json ${flags}`)).json().root;
+  writeFileSync(join(dir, 'leaves.txt'), `${large}\n`);
+  assert.equal(await root('--leaves rows.csv --column signal.out'), await root('--leaves leaves.txt'));
 });
 
 test('a formula after a semicolon is marked too, because Excel can split the cell there', async () => {

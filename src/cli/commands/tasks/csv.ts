@@ -1,4 +1,4 @@
-/** Writes tasks as CSV that a spreadsheet can open without losing a digit or running a formula. */
+/** Writes tasks as CSV that a spreadsheet can open without changing a value or running a formula. */
 import { randomUUID } from 'node:crypto';
 import { open, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -16,6 +16,19 @@ const DIGITS_MAX = 15;
 /** The number of columns in a sheet of Excel. */
 const COLUMNS_MAX = 16_384;
 const CSV_OPTIONS = { escape_formulas: true, record_delimiter: 'windows', quoted_match: /[\s;]/ } as const;
+/** The start of a formula, a truth value, or an error such as #N/A. */
+const FORMULA_OR_CONSTANT = /^([-=+@]|(true|false|#n\/a|#[\w/]+[!?])$)/i;
+/** An exponent, or the short form of AM or PM. Elsewhere, these letters are words, as in a hexadecimal ID. */
+const NUMBER_SUFFIX = /(?<=[\p{Nd}.] ?)(e[+-]?\p{Nd}\P{L}*|[ap])$/iu;
+/** The letters of ISO 8601, the halves of a day, the endings of ordinals, and the months and weekdays. */
+const DATE_WORD = new RegExp(
+  '^(t|z|utc|am|pm|st|nd|rd|th|jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|' +
+    'oct(ober)?|(nov|dec)(ember)?|(mon|fri|sun)(day)?|tue(sday)?|wed(nesday)?|thu(rsday)?|sat(urday)?)$',
+  'i',
+);
+const CURRENCIES = new Set(Intl.supportedValuesOf('currency'));
+/** The columns of UUIDs and times. The gateway formats them, and a spreadsheet may read a time as one. */
+const UNMARKED = new Set(['task_id', 'created_at', 'completed_at', 'batch_id', 'tree_id', 'resubmitted_as']);
 const STAGES = ['queue', 'download', 'load', 'witness', 'proof', 'verification', 'other', 'total'] as const;
 
 const field = (name: keyof ListedTask) => [name, (task: ListedTask) => task[name] as Cell] as const;
@@ -31,16 +44,27 @@ const FIELDS: readonly Field[] = [
 
 const signalCell = (value: string): string => (value.length > DIGITS_MAX ? `0x${BigInt(value).toString(16)}` : value);
 
+/** Returns whether a spreadsheet reads `text` as a number, and has the same digits for it. */
+const isPlainNumber = (text: string): boolean =>
+  /^[\d.]+$/.test(text) && text.replace('.', '').length <= DIGITS_MAX && String(Number(text)) === text;
+
 /**
- * Puts an apostrophe before text that a spreadsheet would read as a number and show with other digits. The library does
- * the same for a formula, but not if spaces precede it, which a spreadsheet can trim, or a semicolon, at which Excel
- * starts a new cell in many countries.
+ * Returns whether a spreadsheet in English may run `text` or convert it. Their notations are too many to list, so text
+ * with a digit counts as a number, amount, date or time unless one of its words fits none of them.
+ */
+function isInterpreted(text: string): boolean {
+  if (FORMULA_OR_CONSTANT.test(text)) return true;
+  const words = text.replace(NUMBER_SUFFIX, '').match(/\p{L}+/gu) ?? [];
+  return /\p{Nd}/u.test(text) && words.every((word) => DATE_WORD.test(word) || CURRENCIES.has(word.toUpperCase()));
+}
+
+/**
+ * Puts an apostrophe before text that a spreadsheet would change, and before a formula after a semicolon, at which Excel
+ * starts a new cell in many countries. A leading apostrophe gets one too, so that a program can always remove the first.
  */
 function textCell(text: string): string {
-  const isRounded = !/\p{L}/u.test(text) && text.replace(/\D/g, '').length > DIGITS_MAX;
-  const isRewritten = /^\s*(\d[\d,]*\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i.test(text) && String(Number(text)) !== text;
-  const mark = isRounded || isRewritten || /^\s+[-=+@]/.test(text) ? "'" : '';
-  return mark + text.replace(/;(?=[\s"]*[-=+@])/g, ";'");
+  const isMarked = text.startsWith("'") || (!isPlainNumber(text) && isInterpreted(text.normalize('NFKC').trim()));
+  return (isMarked ? "'" : '') + text.replace(/;(?=[\s"]*[-=+@])/g, ";'");
 }
 
 function rowOf(task: ListedTask, fields: readonly Field[]): Row {
@@ -48,8 +72,11 @@ function rowOf(task: ListedTask, fields: readonly Field[]): Row {
   for (const [name, value] of Object.entries(task.named_public_signals ?? {}))
     named[`signal.${name}`] = signalCell(value);
   for (const [key, value] of Object.entries(task.metadata ?? {})) named[`metadata.${key}`] = textCell(value);
-  const cells = fields.map(([, read]) => read(task));
-  return [cells.map((cell) => (typeof cell === 'string' ? textCell(cell) : cell)), named];
+  const cells = fields.map(([name, read]) => {
+    const cell = read(task);
+    return typeof cell === 'string' && !UNMARKED.has(name) ? textCell(cell) : cell;
+  });
+  return [cells, named];
 }
 
 /**
@@ -93,7 +120,8 @@ export async function* csvOf(
 
   const signals = [...found].filter((name) => name.startsWith('signal.'));
   const columns = [...signals, ...[...found].filter((name) => name.startsWith('metadata.')).sort()];
-  yield stringify([[...fields.map(([name]) => name), ...columns]], CSV_OPTIONS);
+  // Without a byte order mark, Excel reads the file in the system's code page.
+  yield stringify([[...fields.map(([name]) => name), ...columns]], { ...CSV_OPTIONS, bom: true });
   const text = saved.createReadStream({ start: 0, encoding: 'utf8' });
   let written = 0;
   for await (const lines of splitLines(text, Number.POSITIVE_INFINITY, () => new RangeError())) {

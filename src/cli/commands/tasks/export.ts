@@ -5,7 +5,6 @@ import { plural, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import { checkOut } from '../../framework/outputs.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../../shared/network/gateway-calls.ts';
-import { csvOf } from './csv.ts';
 import { FILTER_OPTIONS, filtersOf } from './filters.ts';
 
 /** Number of tasks that are written together. */
@@ -120,7 +119,8 @@ export const exportTasks = gatewayCommand(
       signal.throwIfAborted();
       progress.count(rows, totals.exported, 'rows written');
     };
-    const content = isCsv ? csvOf(groups(), omitted, onWritten) : jsonLinesOf(groups(), omitted);
+    const csv = isCsv ? await import('./csv.ts') : undefined;
+    const content = csv?.csvOf(groups(), omitted, onWritten) ?? jsonLinesOf(groups(), omitted);
     if (out !== undefined) await writeOutputs({ path: out, ...OUTPUT, content });
     else {
       for await (const text of content) {
