@@ -38,6 +38,8 @@ interface Document {
 }
 
 const JSON_TYPE = 'application/json';
+/** The large objects that other schemas extend with a few fields. */
+const EXTENDED = ['Tree', 'TreeVersion', 'ClusterWorker'];
 
 /** The one error type of a generated client. `code` is not an enumeration, so that the client can read a later version's codes. */
 const ERROR_RESPONSE = Type.Object(
@@ -128,8 +130,31 @@ function withComponents(document: Document, optionalBodies: ReadonlySet<string |
   const paths = mapValues(document.paths, (methods) =>
     mapValues(methods, (one) => components.operation(one, optionalBodies.has(one.operationId))),
   );
-  const { schemas, parameters, responses } = components;
+  const { parameters, responses } = components;
+  const schemas = mapValues(components.schemas, (schema) => asExtension(schema, components.schemas));
   return { ...document, paths, components: { ...document.components, schemas, parameters, responses } };
+}
+
+/** Rewrites an object that has all fields of one in `EXTENDED` as a reference to that one, and the remaining fields. */
+function asExtension(schema: Schema, schemas: Readonly<Record<string, Schema>>): object {
+  const { description, properties = {}, required = [], ...rest } = schema;
+  // Under `allOf`, this keyword would also apply to the inherited fields.
+  if (schema.additionalProperties !== undefined) return schema;
+  for (const name of EXTENDED) {
+    const base = schemas[name] as Schema;
+    const inherited = base.properties ?? {};
+    const isInherited = (field: string): boolean =>
+      isDeepStrictEqual(properties[field], inherited[field]) &&
+      required.includes(field) === base.required?.includes(field);
+    if (schema === base || !Object.keys(inherited).every(isInherited)) continue;
+    const own = {
+      ...rest,
+      properties: Object.fromEntries(Object.entries(properties).filter(([field]) => !(field in inherited))),
+      required: required.filter((field) => !(field in inherited)),
+    };
+    return { description, allOf: [{ $ref: `#/components/schemas/${name}` }, own] };
+  }
+  return schema;
 }
 
 /**

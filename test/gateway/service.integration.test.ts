@@ -497,9 +497,9 @@ describe('the OpenAPI document', () => {
     assert.ok(schemas.size > 30);
   });
 
-  test('the OpenAPI document is below 345 KB, and defines each named schema once', async () => {
+  test('the OpenAPI document is below 330 KB, and defines each named schema once', async () => {
     const text = await (await fetch(`${fixture.gateway.url}/openapi.json`)).text();
-    assert.ok(Buffer.byteLength(text) < 345_000, `${Buffer.byteLength(text)} bytes`);
+    assert.ok(Buffer.byteLength(text) < 330_000, `${Buffer.byteLength(text)} bytes`);
     assert.doesNotMatch(JSON.stringify([served.paths, served.components]), /"title":/);
     assert.doesNotMatch(JSON.stringify(served.paths), /"properties":/);
     const body = (path: string) => served.paths[path].post.responses[202].content['application/json'].schema;
