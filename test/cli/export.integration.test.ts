@@ -214,7 +214,7 @@ async function csvText(tasks: readonly Partial<ListedTask>[]): Promise<string> {
     for (const task of tasks) yield [task as ListedTask];
   }
   let text = '';
-  for await (const part of csvOf(groups(), [], () => {})) text += part;
+  for await (const part of csvOf(groups(), () => {})) text += part;
   return text;
 }
 

@@ -86,8 +86,8 @@ function rowOf(task: ListedTask, fields: readonly Field[]): Row {
  */
 export async function* csvOf(
   groups: AsyncIterable<readonly ListedTask[]>,
-  omitted: readonly string[],
   onProgress: (rows: number) => void,
+  omitted: readonly string[] = [],
 ): AsyncGenerator<string> {
   const { stringify } = await import('csv-stringify/sync');
   const fields = FIELDS.filter(([name]) => !omitted.includes(name));

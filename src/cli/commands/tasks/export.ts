@@ -120,7 +120,7 @@ export const exportTasks = gatewayCommand(
       progress.count(rows, totals.exported, 'rows written');
     };
     const csv = isCsv ? await import('./csv.ts') : undefined;
-    const content = csv?.csvOf(groups(), omitted, onWritten) ?? jsonLinesOf(groups(), omitted);
+    const content = csv?.csvOf(groups(), onWritten, omitted) ?? jsonLinesOf(groups(), omitted);
     if (out !== undefined) await writeOutputs({ path: out, ...OUTPUT, content });
     else {
       for await (const text of content) {
