@@ -29,7 +29,10 @@ export interface CircomSource {
   readonly text?: string;
   /** The main component, if the source declares none: a call such as `Sum(3)`, and the names of its public inputs. */
   readonly main?: { readonly template: string; readonly publicInputs?: readonly string[] | undefined } | undefined;
-  /** Additional include directories. After them, `x.circom` and `circomlib/circuits/x.circom` refer to circomlib. */
+  /**
+   * Additional include directories. After them, `x.circom` and `circomlib/circuits/x.circom` refer to circomlib: the
+   * copy that one of them holds or that the source includes by a relative path, or else zkraft's.
+   */
   readonly includePaths?: readonly string[];
   /**
    * The number of inputs to circomlib's Poseidon, or each such number that the circuit uses. The compiler then skips
@@ -60,6 +63,16 @@ export interface CompileOptions {
   /** Whether the compiler looks for unconstrained signals (circom's --inspect). The compiled files are the same. */
   readonly inspect?: boolean;
 }
+
+/** The release of circom that circom2 contains. */
+export const CIRCOM_VERSION = '2.2.3';
+/** circom's errors for a `pragma circom` with a later version, and for an unknown pragma such as `pragma prime`. */
+const NEEDS_NEWER_COMPILER = /^error\[(P1003|P1011)\]/m;
+const NEWER_COMPILER_REMEDY =
+  `the built-in compiler is circom ${CIRCOM_VERSION}, whereas pragma prime and circomlib 3 need 2.3. Use circomlib 2, or install a later circom and run ` +
+  'circom NAME.circom --r1cs --wasm --sym --O2 --prime bn128 -l node_modules, and then zkraft setup --r1cs NAME.r1cs --out DIRECTORY';
+/** Matches a path in a copy of circomlib, up to the directory of its templates. */
+const IN_CIRCOMLIB = /^.*[\\/]circomlib[\\/]circuits(?=[\\/]|$)/;
 
 /** Default time limit for compiling one circuit. The largest built-in circuits take many minutes on a busy machine. */
 const COMPILE_TIMEOUT_MS = 3_600_000;
@@ -100,17 +113,24 @@ interface CompileRequest {
 }
 
 /** Implements `compileCircuit` inside its thread, which is blocked while the compiler runs. */
-export async function runCompilation({ source, workDir, symPath, inspect }: CompileRequest): Promise<CompiledCircuit> {
+export async function runCompilation(request: CompileRequest): Promise<CompiledCircuit> {
+  const onIncludePaths = (request.source.includePaths ?? [])
+    .flatMap((path) => [resolve(path), resolve(path, 'circomlib/circuits')])
+    .find((path) => IN_CIRCOMLIB.exec(path)?.[0] === path && fs.existsSync(path));
+  return await compileWith(request, onIncludePaths);
+}
+
+/** Compiles with the project's copy of circomlib as the last include directory, or with zkraft's if none is known. */
+async function compileWith(request: CompileRequest, projectLibrary: string | undefined): Promise<CompiledCircuit> {
+  const { source, workDir, symPath, inspect } = request;
   const require = createRequire(import.meta.url);
   const file = source.file === undefined ? join(workDir, 'main.circom') : resolve(source.file);
   if (source.text !== undefined) fs.writeFileSync(file, source.text);
   const input = source.main === undefined ? file : join(workDir, 'main-component.circom');
   if (source.main !== undefined) fs.writeFileSync(input, mainFileText(file, source.main));
-  const outDir = join(workDir, 'out');
-  fs.mkdirSync(outDir);
-  const library = circomlibDir(require);
-  const overrideDir = join(workDir, 'include');
-  fs.mkdirSync(overrideDir);
+  const outDir = fs.mkdtempSync(join(workDir, 'out-'));
+  const library = projectLibrary ?? circomlibDir(require);
+  const overrideDir = fs.mkdtempSync(join(workDir, 'include-'));
   if (source.poseidonInputs !== undefined) {
     for (const [name, text] of narrowPoseidon(library, source.poseidonInputs))
       fs.writeFileSync(join(overrideDir, name), text);
@@ -121,13 +141,23 @@ export async function runCompilation({ source, workDir, symPath, inspect }: Comp
     '--r1cs',
     '--wasm',
     '--sym',
+    ...['--prime', 'bn128'],
     `--O${source.simplification ?? 2}`,
     ...(inspect ? ['--inspect'] : []),
     ...includes.flatMap((path) => ['-l', resolve(path)]),
     '-o',
     outDir,
   ];
-  const { output, opened } = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')), workDir);
+  const compiler = fs.readFileSync(require.resolve('circom2/circom.wasm'));
+  const { output, opened, failure } = await runCompiler(args, compiler, workDir);
+  const copies = new Set([...opened].flatMap((path) => IN_CIRCOMLIB.exec(path)?.[0] ?? []));
+  const mixesOurCopy = projectLibrary === undefined && copies.size > 1 && copies.delete(fs.realpathSync(library));
+  if (mixesOurCopy) return await compileWith(request, [...copies][0]);
+  if (failure)
+    throw new ZkraftError('compile_failed', failure.text, {
+      cause: failure.cause,
+      remedy: remedyFor(output, [...copies]),
+    });
   const name = input.replace(/^.*[\\/]/, '').replace(/\.[^.]*$/, '');
   const wasmFile = join(outDir, `${name}_js`, `${name}.wasm`);
   if (!fs.existsSync(wasmFile))
@@ -146,6 +176,11 @@ export async function runCompilation({ source, workDir, symPath, inspect }: Comp
   };
 }
 
+function remedyFor(output: string, circomlibs: readonly string[]): string | undefined {
+  if (NEEDS_NEWER_COMPILER.test(output)) return NEWER_COMPILER_REMEDY;
+  return circomlibs.length > 1 ? `include only one copy of circomlib, not ${circomlibs.join(' and ')}` : undefined;
+}
+
 /** Returns the source of a file that includes `file` and declares the main component. */
 export function mainFileText(file: string, { template, publicInputs = [] }: NonNullable<CircomSource['main']>): string {
   const visibility = publicInputs.length > 0 ? ` {public [${publicInputs.join(', ')}]}` : '';
@@ -161,7 +196,7 @@ function readTransferable(file: string): Uint8Array {
   return Uint8Array.from(fs.readFileSync(file));
 }
 
-/** Runs the compiler and returns its output and the paths of the files that it opened. Throws `compile_failed`. */
+/** Runs the compiler and returns its output, the paths of the files that it opened, and its failure, if any. */
 async function runCompiler(args: readonly string[], compiler: Uint8Array, workDir: string) {
   const { CircomRunner, bindings } = (await import('circom2')).default;
   const output: Buffer[] = [];
@@ -206,7 +241,8 @@ async function runCompiler(args: readonly string[], compiler: Uint8Array, workDi
   } catch (error) {
     const text = unreadable ?? diagnostic(printed());
     invariant(error instanceof Error, 'a value thrown by the circom compiler must be an Error');
-    throw new ZkraftError('compile_failed', text || `the circom compiler failed: ${error.message}`, { cause: error });
+    const failure = { text: text || `the circom compiler failed: ${error.message}`, cause: error };
+    return { output: printed(), opened, failure };
   }
   return { output: printed(), opened };
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { mkdir, realpath, writeFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { before, describe, it } from 'node:test';
+import { CIRCOM_VERSION } from '../../../src/prover/setup/compile.ts';
 import { compileCircuit } from '../../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
@@ -55,6 +56,39 @@ component main = Mine();`,
     assert.equal(values[32], 1);
     assert.equal(values[64], 3);
     assert.match(symbols, /^1,1,\d+,main\.less$/m);
+  });
+
+  it("compileCircuit takes every include from the project's circomlib, however the project refers to it", async () => {
+    const modules = join(dir, 'project/node_modules');
+    const library = join(modules, 'circomlib/circuits');
+    await mkdir(library, { recursive: true });
+    await writeFile(join(library, 'bitify.circom'), 'pragma circom 2.0.0; function ours() { return 7; }');
+    await writeFile(join(library, 'gates.circom'), 'pragma circom 2.0.0; function theirs() { return 6; }');
+    const file = join(dir, 'project/main.circom');
+    const compile = async (includePaths: string[], ...includes: string[]) => {
+      const main = 'template A() { signal input a; signal output b <== a * ours() * theirs(); } component main = A();';
+      await writeFile(
+        file,
+        `pragma circom 2.1.6; ${includes.map((name) => `include "${name}.circom";`).join('')} ${main}`,
+      );
+      return new WitnessCalculator((await compileCircuit({ file, includePaths })).wasm).run({ a: 1 }).values[32];
+    };
+    assert.equal(await compile([modules], 'bitify', 'gates'), 42);
+    assert.equal(await compile([], 'node_modules/circomlib/circuits/bitify', 'gates'), 42);
+    assert.equal(await compile([library], 'bitify', 'circomlib/circuits/gates'), 42);
+    // zkraft's copy has this file.
+    await assert.rejects(compile([modules], 'bitify', 'gates', 'mux1'), isCodedError('compile_failed', /mux1/));
+  });
+
+  it('compileCircuit names its version and the way through --r1cs if a source needs a newer compiler', async () => {
+    const remedy = `circom ${CIRCOM_VERSION}.*--prime bn128.*zkraft setup --r1cs`;
+    for (const [pragma, diagnostic] of [
+      ['circom 9.0.0', `\\(version ${CIRCOM_VERSION}\\)`],
+      ['prime bn128', 'pragma directive'],
+    ]) {
+      const expected = isCodedError('compile_failed', new RegExp(`${diagnostic}.*${remedy}`, 's'));
+      await assert.rejects(compileCircuit({ text: `pragma ${pragma};` }), expected);
+    }
   });
 
   it('compileCircuit reads sources with a byte order mark, in UTF-16, or with Windows-1252 in a comment', async () => {
