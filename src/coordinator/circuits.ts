@@ -21,7 +21,7 @@ const REFRESH_MS = 1_000;
 /** Limits of each cache. The size of an entry is the length of its JSON. */
 const LIMITS = { max: 4_096, sizeMax: 16 * 1024 * 1024 };
 
-type VersionStore = Pick<SchedulingStore, 'circuitVersions' | 'suspendCircuit'>;
+type VersionStore = Pick<SchedulingStore, 'circuitVersions' | 'suspendCircuit' | 'markCircuitProved'>;
 
 export class CircuitCatalog {
   readonly #store: VersionStore;
@@ -30,6 +30,8 @@ export class CircuitCatalog {
   readonly #keys = new FairCache<VerifyingCircuit>(LIMITS);
   /** Reads of keys in progress, which concurrent callers share. */
   readonly #keyReads = new Map<string, Promise<VerifyingCircuit>>();
+  /** Versions that this process has seen a valid proof of, and whether that is stored or being stored. */
+  readonly #proved = new FairCache<{ isStored: boolean }>({ max: LIMITS.max });
 
   constructor(store: VersionStore, blobs: Pick<BlobStore, 'get'>) {
     this.#store = store;
@@ -61,6 +63,27 @@ export class CircuitCatalog {
   async suspend(digest: string, reason: string): Promise<void> {
     await this.#store.suspendCircuit(digest, reason);
     await this.#read([digest]);
+  }
+
+  /** Returns whether a registered version has produced a valid proof, under any leader or in its validation. */
+  async hasProved(digest: string): Promise<boolean> {
+    if (this.#proved.get(digest) !== undefined) return true;
+    const { owner, hasProved = false } = await this.require(digest);
+    return owner !== undefined && hasProved;
+  }
+
+  /** Records a valid proof of a registered version. `hasProved` reflects it at once, even if the write then fails. */
+  async markProved(digest: string): Promise<void> {
+    const circuit = this.cached(digest);
+    if (circuit?.owner === undefined || circuit.hasProved || this.#proved.get(digest)?.isStored) return;
+    const mark = { isStored: true };
+    this.#proved.set(digest, mark, circuit.owner);
+    try {
+      await this.#store.markCircuitProved(digest);
+    } catch (error) {
+      mark.isStored = false;
+      throw error;
+    }
   }
 
   verifying(digest: string): Promise<VerifyingCircuit> {

@@ -113,7 +113,7 @@ export { TreeHasher } from './trees/tree-hasher.ts';
 export * from './types.ts';
 export { readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
-export { describeCallers, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
+export { CHECK_CAUSES, describeCallers, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
 export { readCalculator } from './witness/index.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
 export { calculatorMemoryBytes, estimateWitnessBytes } from './witness/limits.ts';

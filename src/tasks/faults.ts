@@ -52,7 +52,7 @@ export const FAILURES = {
   public_inputs_changed: { fault: 'circuit' },
   key_refused: { fault: 'circuit' },
   zkey_invalid: { fault: 'circuit', testsBackend: true },
-  // The new proof does not verify. That happens if an uploaded witness calculator does not match the proving key.
+  // The new proof does not verify, as when the witness calculator does not match the key. See `reviseOnceProved`.
   self_check_failed: { fault: 'circuit', testsBackend: true },
 
   witness_or_prover_failed: { fault: 'unknown', testsBackend: true },
@@ -104,6 +104,33 @@ export function checkedTaskFault(code: ErrorCode): Fault {
   return claimsUnprovable(rule) ? 'worker' : rule.fault;
 }
 
+/**
+ * Returns the error that a worker's report stands for if the registered version has already produced a valid proof, or
+ * undefined if the report stands. Such a version's files are intact and belong together. But a calculator can omit
+ * circom's checks, and then a bad input gives an invalid proof, as a supplied witness can, or crashes the calculator.
+ */
+export function reviseOnceProved(
+  code: ErrorCode,
+  { reason }: FaultLocation,
+): { readonly code: ErrorCode; readonly message: string } | undefined {
+  if (code === 'self_check_failed') {
+    const message =
+      'The inputs do not satisfy the circuit: their proof is invalid, although this version has proved others. To locate the constraint, compile the witness calculator without --sanity_check 0.';
+    return { code: 'unsatisfied_constraint', message };
+  }
+  if (code === 'circuit_wasm_invalid') {
+    const message =
+      'The inputs crash the witness calculator, although this version has proved others. To locate an array index that is out of bounds, compile with circom 2.3 or later and --prime bn128 --sanity_check 3.';
+    return { code: 'unsatisfied_constraint', message };
+  }
+  if (code === 'external_prover_failed' && reason === 'invalid_proof') {
+    const message =
+      'An external prover wrote an invalid proof. Either it is faulty, or the inputs do not satisfy the circuit and the witness calculator was compiled with --sanity_check 0.';
+    return { code: 'witness_or_prover_failed', message };
+  }
+  return undefined;
+}
+
 export interface Failure {
   /** Null if the lease holder is unknown. */
   readonly workerId: string | null;
@@ -140,4 +167,6 @@ export interface FaultLocation {
   readonly expectedValues?: number | undefined;
   /** Zero-based position of a public signal. */
   readonly signalPosition?: number | undefined;
+  /** The `reason` in the error's details. */
+  readonly reason?: string | undefined;
 }

@@ -9,6 +9,8 @@ import { sha256Hex } from '../../src/common/index.ts';
 import { compile } from '../prover/witness/compilers.ts';
 import { callCli, type DevProcess } from '../support/cli.ts';
 import { listen } from '../support/listen.ts';
+import { withoutChecks } from '../support/patched-calculators.ts';
+import { until } from '../support/polling.ts';
 import { scaled } from '../support/scale.ts';
 import { assertSameCircuit } from '../support/worker-counts.ts';
 import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject, writeSource } from './circom-project.ts';
@@ -224,6 +226,28 @@ describe('a circuit that is registered from its source', () => {
     assert.match(stderr, /template Bit, line 2, fails \(called from Age, line 5\)/);
     assert.ok(!stderr.includes(SECRET));
     await assert.rejects(run(`${prove} --debug`), { stderr: `b is ${SECRET}\n${stderr}` });
+  });
+
+  it('bad inputs for a calculator without checks suspend only a version that has given no valid proof', async () => {
+    const read = (name: string) => readFileSync(join(dir, 'O1', name));
+    const files = { zkey: read('circuit.zkey'), wasm: withoutChecks(read('circuit.wasm')) };
+    const good = { a: 1, b: 1 };
+    const outcome = async (circuit_id: string, input: typeof good) => {
+      const task = await client.waitForTask((await client.submitProof({ circuit_id, input })).task_id);
+      return task.fault ?? task.status;
+    };
+    await client.addCircuit({ circuit_id: 'sampled', ...files, sample_input: good });
+    for (const circuit_id of ['used', 'unused']) await client.addCircuit({ circuit_id, ...files });
+    assert.equal(await outcome('used', good), 'completed');
+    for (const [id, fault] of Object.entries({ sampled: 'input', used: 'input', unused: 'circuit' })) {
+      for (const b of [2, 3, 4]) assert.equal(await outcome(id, { a: 1, b }), fault, id);
+      const expected = fault === 'input' ? 'ready' : 'suspended';
+      await until(async () => (await client.getCircuit(id)).status === expected);
+    }
+    writeFileSync(join(dir, 'unchecked.wasm'), files.wasm);
+    await assert.rejects(run('prove --zkey O1/circuit.zkey --wasm unchecked.wasm --input bad.json --out proof'), {
+      stderr: /the input violates a constraint.*--sanity_check 0.*\[self_check_failed\]/s,
+    });
   });
 
   it("circuits add --from keeps the names and uses the sample, but does not believe the export's setup status", async () => {

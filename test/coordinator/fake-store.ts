@@ -138,6 +138,12 @@ export class FakeStore implements SchedulingStore {
     if (version !== undefined) this.versions.set(digest, { ...version, isSuspended: true });
   }
 
+  async markCircuitProved(digest: string): Promise<void> {
+    await this.#roundTrip();
+    const version = this.versions.get(digest);
+    if (version !== undefined) this.versions.set(digest, { ...version, hasProved: true });
+  }
+
   async preloadRequests(): Promise<readonly PreloadRequest[]> {
     return [];
   }

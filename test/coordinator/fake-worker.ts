@@ -4,6 +4,7 @@ import { type ErrorCode, sha256Hex, VERSION } from '../../src/common/index.ts';
 import {
   type Backend,
   CoordinatorServiceClient,
+  type FaultLocation,
   type FetchArtifactResponse,
   fromServiceError,
   type Lease,
@@ -246,10 +247,10 @@ export class FakeWorker {
     });
   }
 
-  async fail(lease: Lease, code: string): Promise<{ willRetry: boolean }> {
+  async fail(lease: Lease, code: string, location?: FaultLocation): Promise<{ willRetry: boolean }> {
     const { willRetry } = await this.#report({
       $case: 'failure',
-      value: { lease, code, location: undefined },
+      value: { lease, code, location },
     });
     return { willRetry };
   }

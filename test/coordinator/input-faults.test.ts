@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { describeClaim } from '../../src/coordinator/service/faults.ts';
+import { withPhrase } from '../../src/prover/drop-in/phrases.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { locationOf } from '../../src/worker/link/report.ts';
 import { cachedCompile } from '../support/compiled-circuits.ts';
+import { withException } from '../support/patched-calculators.ts';
 
 const SOURCE = `pragma circom 2.1.6;
 template Sum() { signal input a[2]; signal input b; signal output c <== a[0] * a[1] + b; }
@@ -47,6 +49,38 @@ test('a deep chain of templates keeps the constraint and the outermost callers, 
       return true;
     },
   );
+});
+
+for (const [exception, cause, phrase] of [
+  [7, 'an array index is out of bounds', 'Out of bounds array access.'],
+  [8, 'the circuit divides by zero', 'Division by zero error.'],
+  [9, 'an array index is too large', 'Failed to convert field number to int32 in an array access.'],
+] as const) {
+  test(`exception ${exception} blames the input, with its cause and line: locally, in a task and in the drop-in`, async () => {
+    const { wasm } = await cachedCompile({
+      text: `pragma circom 2.1.6;
+      template One() { signal input x; x === 1; }
+      template Top() { signal input x; One()(x); }
+      component main = Top();`,
+    });
+    assert.throws(
+      () => new WitnessCalculator(withException(wasm, exception)).run({ x: 2 }),
+      (error: ZkraftError) => {
+        assert.equal(error.code, 'unsatisfied_constraint');
+        const explanation = new RegExp(`${cause}.* template One, line 2 \\(called from Top, line 3\\)`);
+        assert.match(error.message, explanation);
+        assert.match(describeClaim(error.code, locationOf(error)), explanation);
+        assert.equal(withPhrase(error).lines[0], `Error: ${phrase} Error in template One_0 line: 2`);
+        return true;
+      },
+    );
+  });
+}
+
+test("a task's error names a known cause without a line, and ignores any other reason", () => {
+  assert.match(describeClaim('unsatisfied_constraint', { reason: 'division' }), /divides by zero/);
+  for (const reason of ['987654321', 'constructor'])
+    assert.equal(describeClaim('unsatisfied_constraint', { reason }), describeClaim('unsatisfied_constraint', {}));
 });
 
 test("a worker's list of callers cannot put free text or more than 500 characters into a task's error", () => {

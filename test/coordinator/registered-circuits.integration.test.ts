@@ -196,6 +196,61 @@ describe('fault attribution', () => {
     },
   );
 
+  for (const code of ['self_check_failed', 'circuit_wasm_invalid']) {
+    coordinatorTest(
+      `${code} suspends only a version that has never proved, also under a new leader`,
+      async (fixture) => {
+        const [proved, unproved] = [await addCircuit(fixture), await addCircuit(fixture)];
+        let worker = await addWorker(fixture, 'a');
+        const failThree = async (circuit: typeof proved) => {
+          const rows = [0, 1, 2].map(() => circuit.submit());
+          for (const _ of rows) await worker.fail(code);
+          await fixture.until(() => rows.every(({ status }) => status === 'failed'));
+          return [...new Set(rows.map(({ errorCode }) => errorCode)), circuit.isSuspended()];
+        };
+        proved.submit();
+        await worker.prove();
+        assert.deepEqual(await failThree(proved), ['unsatisfied_constraint', false]);
+        await fixture.restart();
+        worker = await addWorker(fixture, 'a');
+        assert.deepEqual(await failThree(proved), ['unsatisfied_constraint', false]);
+        assert.deepEqual(await failThree(unproved), [code, true]);
+      },
+    );
+  }
+
+  coordinatorTest("one worker's invalid proof of a proved version does not fail the task", async (fixture) => {
+    const circuit = await addCircuit(fixture);
+    circuit.update({ hasProved: true });
+    const faulty = await addWorker(fixture, 'a');
+    const row = circuit.submit();
+    await faulty.client.assignment(0);
+    const healthy = await addWorker(fixture, 'b');
+    assert.equal(await faulty.fail('self_check_failed'), true);
+    await healthy.prove();
+    await fixture.until(() => row.status === 'completed');
+  });
+
+  coordinatorTest(
+    "an external prover's invalid proof may be the input's fault once the version has proved",
+    async (fixture) => {
+      const worker = await addWorker(fixture, 'a', { slots: 3, backends: [{ name: 'command', device: '' }] });
+      const [proved, unproved] = [await addCircuit(fixture), await addCircuit(fixture)];
+      proved.update({ hasProved: true });
+      for (const [circuit, reason, expected] of [
+        [proved, 'invalid_proof', 'witness_or_prover_failed'],
+        [proved, undefined, 'external_prover_failed'],
+        [unproved, 'invalid_proof', 'external_prover_failed'],
+      ] as const) {
+        const row = circuit.submit();
+        await worker.client.fail((await worker.next()).lease, 'external_prover_failed', { reason, callers: [] });
+        await fixture.until(() => row.errorCode !== null);
+        assert.equal(row.errorCode, expected);
+      }
+    },
+    { backoffBaseMs: 3_600_000, backoffCapMs: 3_600_000 },
+  );
+
   coordinatorTest(
     "one worker's reports suspend a circuit only if no other worker is eligible [mutant:one-worker-suspends]",
     async (fixture) => {

@@ -724,6 +724,14 @@ describe('circuits and versions', () => {
     await database.query(`DELETE FROM service_reports WHERE name = 'c1'`);
   });
 
+  test("a version's first proof is stored, and does not count for its replacement key", async () => {
+    const old = await alice.add('c', { r1cs: 'r1cs' });
+    await store.scheduling.markCircuitProved(old);
+    const current = await alice.version(await alice.setKey('c', 'new'));
+    const versions = await store.scheduling.circuitVersions([old, current]);
+    assert.deepEqual([versions.get(old)?.hasProved, versions.get(current)?.hasProved], [true, undefined]);
+  });
+
   test('the gateway rejects new tasks, resubmissions and activation for a suspended version until the circuit is resumed', async () => {
     const old = await alice.add('c', { r1cs: 'r1cs' }, { timeout: '1m' });
     const { task_id: id } = await alice.task(await alice.prove('c'));

@@ -721,7 +721,7 @@ export const ERROR_TABLE = {
     'The program of zkp.command crashed, could not start or gave no valid proof. Rarely, the cause is instead a witness calculator that does not fit the key.',
   ),
   witness_or_prover_failed: failure(
-    'An external prover gave no valid proof for a supplied witness. Either the witness violates a constraint, or the prover does not work for this circuit.',
+    'An external prover gave no valid proof for a witness that may be unchecked. Either the witness violates a constraint, or the prover does not work for this circuit.',
     "run snarkjs wtns check; if the witness is correct, the worker's operator must repair the program of zkp.command and requeue the task",
   ),
   out_of_memory: row(
@@ -736,7 +736,7 @@ export const ERROR_TABLE = {
     'INTERNAL',
     true,
     1,
-    'A newly generated proof failed verification and was discarded, or the GPU failed a known-answer test.',
+    'A newly generated proof failed verification and was discarded, because of the key or of an input that the witness calculator does not check, or the GPU failed a known-answer test.',
   ),
   backend_unavailable: row(
     409,
@@ -764,7 +764,7 @@ export const ERROR_TABLE = {
   zkey_curve_unsupported: badInput('The proving key is for BLS12-381. zkraft supports only BN254.'),
   r1cs_invalid: badInput(
     'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.',
-    'use the file that circom --r1cs writes',
+    'use the file that circom --r1cs --prime bn128 writes',
   ),
   ptau_invalid: badInput(
     'The powers-of-tau file is malformed, damaged or has no contribution.',

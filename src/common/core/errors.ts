@@ -16,8 +16,10 @@ export interface TemplateLine {
 
 const REASONS = [
   // An input is not an object, has a wrong total number of values, has a value that is null, undefined, other text or a
-  // fraction, or causes a division by zero.
-  ...(['shape', 'total', 'null', 'undefined', 'text', 'fraction', 'division'] as const),
+  // fraction.
+  ...(['shape', 'total', 'null', 'undefined', 'text', 'fraction'] as const),
+  // An input causes a division by zero, an index beyond its array or beyond 32 bits, or perhaps an invalid proof.
+  ...(['division', 'index', 'large_index', 'invalid_proof'] as const),
   // What is wrong with a file. With `wires`, `expected` is the key's number of wires, and `given` the file's.
   ...(['signature', 'version', 'truncated', 'curve', 'wires', 'small', 'unprepared'] as const),
 ];

@@ -8,6 +8,7 @@ import { ERROR_TABLE, type ErrorCode, explainCode, FairCache, type Logger } from
 import type { CacheSpace } from '../../common/rpc/index.ts';
 import {
   CacheSpaceError,
+  CHECK_CAUSES,
   describeCallers,
   isCacheSpaceCode,
   signalLabel,
@@ -64,7 +65,7 @@ const FIELD = /^[A-Za-z_$][\w$.[\]]{0,95}$/;
  */
 export function describeClaim(
   code: ErrorCode,
-  { template = '', line, callers = [], field = '', expectedValues, signalPosition }: FaultLocation,
+  { template = '', line, callers = [], field = '', expectedValues, signalPosition, reason }: FaultLocation,
   publicSignals?: readonly string[],
 ): string {
   if (code === 'invalid_input' && FIELD.test(field) && expectedValues !== undefined) {
@@ -79,7 +80,10 @@ export function describeClaim(
     ...(FIELD.test(field) ? [`field ${field}`] : []),
     ...(signalPosition === undefined ? [] : [signalLabel(signalPosition, publicSignals)]),
   ];
-  return places.length === 0 ? explainCode(code) : `${ERROR_TABLE[code].text} Location: ${places.join('; ')}.`;
+  const [, cause] = Object.entries(CHECK_CAUSES).find(([known]) => known === reason) ?? [];
+  const text = cause === undefined ? ERROR_TABLE[code].text : `With these inputs, ${cause}.`;
+  if (places.length > 0) return `${text} Location: ${places.join('; ')}.`;
+  return cause === undefined ? explainCode(code) : text;
 }
 
 /** Builds the task's error message for a worker or infrastructure fault. */
@@ -95,17 +99,23 @@ const CIRCUIT_FAULTS_MAX = 3;
 
 /** Suspends registered circuit versions that keep failing. The fault counts are reset when the leader changes. */
 export class CircuitSuspender {
-  readonly #catalog: Pick<CircuitCatalog, 'cached' | 'suspend'>;
+  readonly #catalog: Pick<CircuitCatalog, 'cached' | 'suspend' | 'markProved'>;
   readonly #logger: Logger;
   readonly #faults = new FairCache<number>({ max: 4_096 });
 
-  constructor(catalog: Pick<CircuitCatalog, 'cached' | 'suspend'>, logger: Logger) {
+  constructor(catalog: Pick<CircuitCatalog, 'cached' | 'suspend' | 'markProved'>, logger: Logger) {
     this.#catalog = catalog;
     this.#logger = logger;
   }
 
   recordSuccess(digest: string): void {
     this.#faults.delete(digest);
+    this.#catalog.markProved(digest).catch((error: unknown) => {
+      this.#logger.warn(
+        { circuit_version: digest, err: error },
+        'could not store that a circuit version has produced a proof; will retry at its next proof',
+      );
+    });
   }
 
   /** Counts a circuit fault, and suspends a registered version at `CIRCUIT_FAULTS_MAX` faults. Never rejects. */

@@ -24,6 +24,7 @@ import {
   type Failure,
   isDefiniteClaim,
   kindOf,
+  reviseOnceProved,
   type StagesMs,
 } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -268,15 +269,19 @@ export class Reports {
   }
 
   async #fail(lease: LeaseRef, request: ReportFailureRequest): Promise<boolean> {
-    const { replica, logger } = this.#options;
+    const { replica, catalog, logger } = this.#options;
     const task = await this.#liveTask(lease);
-    const code: ErrorCode = isErrorCode(request.code) ? request.code : 'internal';
-    if (code === 'shutting_down') {
+    const reported: ErrorCode = isErrorCode(request.code) ? request.code : 'internal';
+    if (reported === 'shutting_down') {
       const { events } = await replica.propose({ kind: 'task_returned', lease });
       if (events[0]?.kind === 'stale') await this.#rejectStale(lease);
       logger.info(this.#fields(lease, task), 'a stopping worker returned a task');
       return true;
     }
+    const { location = {} } = request;
+    const revision = reviseOnceProved(reported, location);
+    const revised = revision && (await catalog.hasProved(task.spec.circuitDigest)) ? revision : undefined;
+    const code = revised?.code ?? reported;
     const { identity = '', invitation = '', backends = [] } = replica.state.workers.get(lease.workerId) ?? {};
     const isExternal = hasExternalProver({ backends });
     const claimed = kindOf(task.spec.payload).faultOf(code);
@@ -286,11 +291,8 @@ export class Reports {
     const verdict = claimsUnprovable(failure) ? await this.#evaluate(task, failure) : 'retry';
     const isDisputed = task.failures?.recent.some((earlier) => earlier.fault === 'input') === true;
     const message = claimsUnprovable(failure)
-      ? describeClaim(
-          code,
-          request.location ?? {},
-          this.#options.catalog.cached(task.spec.circuitDigest)?.manifest.publicSignals,
-        )
+      ? (revised?.message ??
+        describeClaim(code, location, catalog.cached(task.spec.circuitDigest)?.manifest.publicSignals))
       : describeFailure(code, lease.workerId, request.cacheSpace);
     const level = fault === 'input' ? 'info' : 'warn';
     logger[level]({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');

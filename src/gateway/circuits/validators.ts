@@ -236,7 +236,8 @@ export class Validators {
     const digest = await artifacts.blobs.put(encodeManifest(manifest));
     // A key replacement has no sample input with which to measure the cost, so reuse the base version's measured cost.
     const bestCost = base?.cost.measured ? base.cost : cost;
-    return (await artifacts.registrations.complete(lease, { ...circuit, digest, manifest }, bestCost))
+    const hasProved = cost.measured;
+    return (await artifacts.registrations.complete(lease, { ...circuit, digest, manifest }, bestCost, hasProved))
       ? 'ready'
       : 'interrupted';
   }

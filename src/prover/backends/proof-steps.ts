@@ -163,6 +163,9 @@ export async function selfCheck(
 export const selfCheckError = (circuitId: string): ZkraftError =>
   new ZkraftError(
     'self_check_failed',
-    `the generated proof for ${circuitId} failed verification and was discarded; the zkey is probably corrupt or does not match the wasm file`,
-    { remedy: 'get both files again, or run the circuit setup again' },
+    `the generated proof for ${circuitId} failed verification and was discarded; the zkey is corrupt or does not match the wasm file, or the input violates a constraint that the wasm file does not check`,
+    {
+      remedy:
+        'if the circuit was compiled with --sanity_check 0, check the input; otherwise get both files again, or run the circuit setup again',
+    },
   );

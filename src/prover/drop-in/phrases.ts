@@ -8,11 +8,12 @@ import { toFileSource, type ZKArtifact } from './arguments.ts';
 /** The file arguments of a call, by the `field` that their errors have. */
 type Files = Readonly<Record<string, ZKArtifact>>;
 
-function assertPhrase({ chain = [], instances = [] }: ErrorDetails): string {
+/** Adds the calculator's lines to the text that circom's witness_calculator.js has for an exception. */
+function exceptionPhrase(text: string, { chain = [], instances = [] }: ErrorDetails): string {
   const lines = chain.map(({ template, line }, i) =>
     template === '' ? '' : `Error in template ${template}_${instances[i]} line: ${line}\n`,
   );
-  return `Error: Assert Failed. ${lines.join('')}`;
+  return `Error: ${text} ${lines.join('')}`;
 }
 
 function lengthPhrase(
@@ -46,7 +47,12 @@ function phraseOf({ code, field = '', details, cause }: ZkraftError, files: File
     case 'fraction':
       return `The number in ${field} cannot be converted to a BigInt because it is not an integer`;
     case 'division':
-      return 'RuntimeError: divide by zero';
+      // Without the checks of circom 2.3, the division traps and has no line.
+      return details.chain ? exceptionPhrase('Division by zero error.', details) : 'RuntimeError: divide by zero';
+    case 'index':
+      return exceptionPhrase('Out of bounds array access.', details);
+    case 'large_index':
+      return exceptionPhrase('Failed to convert field number to int32 in an array access.', details);
     case 'wires':
       return `Invalid witness length. Circuit: ${expected}, witness: ${given}`;
     case 'signature':
@@ -66,7 +72,7 @@ function phraseOf({ code, field = '', details, cause }: ZkraftError, files: File
   }
   switch (code) {
     case 'unsatisfied_constraint':
-      return assertPhrase(details);
+      return exceptionPhrase('Assert Failed.', details);
     case 'invalid_input':
       return lengthPhrase(field, details);
     case 'zkey_invalid':

@@ -16,7 +16,7 @@ const otherCircuit = (reason: string): ZkraftError =>
     field: 'zkey',
     details: { conflict: 'r1cs' },
     remedy:
-      "use files from one compilation, or compile the key's source with the same circom version and the same one of --O0, --O1 and --O2 (circom 2.2 defaults to --O1, and zkraft's --circom to --O2)",
+      "use files from one compilation, or compile the key's source with the same circom version, --prime bn128 and the same one of --O0, --O1 and --O2 (circom 2.2 defaults to --O1, and zkraft's --circom to --O2)",
   });
 
 /**

@@ -345,7 +345,11 @@ function sampleError(thrown: unknown): ZkraftError {
   }
   return new ZkraftError(
     'circuit_wasm_invalid',
-    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged',
-    { field: 'wasm', remedy: 'use files from one compilation, and chunks of one key' },
+    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged, or the sample violates a constraint that the calculator does not check',
+    {
+      field: 'wasm',
+      remedy:
+        'use files from one compilation, and chunks of one key; if the circuit was compiled with --sanity_check 0, check the sample',
+    },
   );
 }

@@ -62,7 +62,7 @@ export function circuitNeeds(key: ZkeyFile, calculator?: CalculatorSize): Circui
     const supported = `a domain of 2^${Math.log2(DOMAIN_SIZE_MAX)} and a prover has ${formatBytes(2 ** 32)}`;
     throw new ZkraftError('circuit_too_large', `the circuit has ${needed}, but a network supports ${supported}`, {
       field: 'zkey',
-      remedy: `reduce the circuit to fewer than ${DOMAIN_SIZE_MAX} constraints (circom --O2 removes the linear ones), or split it`,
+      remedy: `reduce the circuit to fewer than ${DOMAIN_SIZE_MAX} constraints (the compiler's --O2 removes the linear ones), or split it`,
     });
   }
   const plan = planKey(sizes, key, limits);

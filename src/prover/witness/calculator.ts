@@ -23,7 +23,14 @@ import {
   witnessValue,
 } from '../formats/index.ts';
 import type { CircuitInput, InputSignal } from '../types.ts';
-import { describeCallers, extendChain, type InstanceLine, type TemplateLine } from './call-chain.ts';
+import {
+  CHECK_CAUSES,
+  type CheckReason,
+  describeCallers,
+  extendChain,
+  type InstanceLine,
+  type TemplateLine,
+} from './call-chain.ts';
 import { fnv1a64, inputError, readSignals, signalNameHash } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, memoryExceeded } from './limits.ts';
@@ -69,6 +76,8 @@ const TOO_MANY_VALUES = 2;
 const SIGNAL_ALREADY_SET = 3;
 const ASSERT_FAILED = 4;
 const OUT_OF_MEMORY = 5;
+/** The exceptions of the checks that circom 2.3 adds with `--sanity_check 3`. */
+const FAILED_CHECKS: Readonly<Record<number, CheckReason>> = { 7: 'index', 8: 'division', 9: 'large_index' };
 
 /**
  * The names that circom's `--prime` option gives to fields other than BN254's. Each key is the low 64 bits of the
@@ -125,7 +134,11 @@ const invalidCalculator = (reason: string, options?: ErrorOptions): ZkraftError 
   new ZkraftError(
     'circuit_wasm_invalid',
     `the wasm file is not a valid circom 2 witness calculator for BN254: ${printable(reason)}`,
-    { field: 'wasm', remedy: 'use a complete, unchanged copy of the .wasm file that circom --wasm writes', ...options },
+    {
+      field: 'wasm',
+      remedy: 'use a complete, unchanged copy of the .wasm file that circom --wasm --prime bn128 writes',
+      ...options,
+    },
   );
 
 /** Checks a calculator's signature and size. V8's error would quote the first bytes, which could be a private input. */
@@ -516,21 +529,39 @@ class CalculatorInstance {
     }
   }
 
+  /** Returns the error for an operation that the input has made impossible. */
+  #checkError(reason: CheckReason): ZkraftError {
+    const chain = this.#chain.map(({ template, line }) => ({ template, line }));
+    const [first, ...callers] = chain;
+    if (first === undefined) return unsatisfied(`: ${CHECK_CAUSES[reason]}`, { reason });
+    // For a positive index beyond 32 bits, a calculator reports only the callers.
+    const within = reason === 'large_index' ? 'in or below' : 'in';
+    return unsatisfied(
+      `: ${CHECK_CAUSES[reason]} ${within} template ${first.template}, line ${first.line}${describeCallers(callers)}`,
+      { reason, chain, instances: this.#chain.map(({ instance }) => instance) },
+    );
+  }
+
   /** Returns a coded error for an exception that the calculator threw while the signal `name` was being set. */
   #explain(error: unknown, name: string, options: RunOptions): ZkraftError {
     if (!(error instanceof CalculatorException)) {
-      if (/(divide|remainder) by zero/.test(String(error)))
-        return unsatisfied(': the circuit divides by zero', { reason: 'division' });
+      if (/(divide|remainder) by zero/.test(String(error))) return this.#checkError('division');
       return (
         allocationError(error) ??
         new ZkraftError(
           'circuit_wasm_invalid',
           `the witness calculator crashed (${printable(String(error))}); either the wasm file is damaged, or the circuit derives an ` +
             'out-of-range array index or recursion depth from this input',
-          { field: 'wasm', cause: error },
+          {
+            field: 'wasm',
+            cause: error,
+            remedy: 'to locate a wrong index, compile with circom 2.3 or later and --prime bn128 --sanity_check 3',
+          },
         )
       );
     }
+    const reason = FAILED_CHECKS[error.exceptionCode];
+    if (reason !== undefined) return this.#checkError(reason);
     switch (error.exceptionCode) {
       case SIGNAL_NOT_FOUND:
         return unknownSignal(name);

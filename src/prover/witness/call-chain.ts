@@ -12,6 +12,15 @@ export interface InstanceLine extends TemplateLine {
   readonly instance: number;
 }
 
+/** What stops a calculator besides a failed constraint, by the `reason` of its `unsatisfied_constraint` error. */
+export const CHECK_CAUSES = {
+  division: 'the circuit divides by zero',
+  index: 'an array index is out of bounds',
+  large_index: 'an array index is too large for 32 bits',
+} as const;
+
+export type CheckReason = keyof typeof CHECK_CAUSES;
+
 export const TEMPLATE_NAME = /^[A-Za-z_$][\w$]{0,63}$/;
 const TEMPLATE_CHARS_MAX = 64;
 const CALLERS_MAX = 32;

@@ -1,7 +1,7 @@
 /**
  * Replaces the field routines of a circom witness calculator with faster ones. See docs/design/prover.md.
  *
- * Every calculator from circom 2.0 to 2.2 starts with the same library of routines, and has the library's constants at
+ * Every calculator from circom 2.0 to 2.3 starts with the same library of routines, and has the library's constants at
  * the start of its memory. A calculator is rewritten only if all of that is unchanged. Its other code is not touched,
  * and the result is an ordinary module that runs under the same limits.
  */
@@ -24,7 +24,7 @@ import {
  */
 const LIBRARY_DIGESTS: Readonly<Record<number, string>> = {
   2: '5f7d69c1b49d08a382f9b3c08b7ed3d94c6a41612ec871270829d5fe764260d6', // circom 2.0.0 to 2.0.6
-  4: 'c5ae288d4ca99e11d05321fb75d334554d7674034c2364175e04784cd9b1f15b', // 2.0.7 to 2.2.3
+  4: 'c5ae288d4ca99e11d05321fb75d334554d7674034c2364175e04784cd9b1f15b', // 2.0.7 to 2.3.0
   5: '25dd30e4fcd9a4fdb9aad52cd3d83b63ee8e05c06ef4811423065753060ba312', // 2.2.0
 };
 const LIBRARY_FUNCTIONS = 81;

@@ -294,7 +294,7 @@ export class RegistrationStore {
    * Atomically adds the version and finishes the registration. The version's blobs must already be stored. Returns
    * false if the lease was lost.
    */
-  complete(lease: RegistrationLease, version: PinnedCircuit, cost: CircuitCost): Promise<boolean> {
+  complete(lease: RegistrationLease, version: PinnedCircuit, cost: CircuitCost, hasProved = false): Promise<boolean> {
     const { circuit } = lease.request;
     return this.#database.transaction('adding a circuit version', async (run) => {
       await lockOwner(run, circuit);
@@ -304,7 +304,7 @@ export class RegistrationStore {
       const isNew = await insertVersion(run, { ...version, ...circuit });
       // A measured cost replaces the stored cost. An estimated cost is stored only if the version has no cost yet.
       await run(sql`
-        UPDATE circuit_versions SET validation_hash = ${held.validation_hash},
+        UPDATE circuit_versions SET validation_hash = ${held.validation_hash}, has_proved = has_proved OR ${hasProved},
           cost = CASE WHEN ${cost.measured} OR cost IS NULL THEN ${JSON.stringify(cost)}::jsonb ELSE cost END
         WHERE digest = ${fromHex(version.digest)}`);
       await finish(run, lease, version.digest, isNew);

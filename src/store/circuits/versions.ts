@@ -34,6 +34,8 @@ export interface ScheduledVersion extends PinnedCircuit, CircuitName {
   /** Time limit for one proving attempt, if the owner set one. */
   readonly timeoutMs?: number;
   readonly isSuspended: boolean;
+  /** Set once a registered version's sample, or one of its tasks, has given a valid proof. */
+  readonly hasProved?: true;
 }
 
 /** A circuit version: an immutable manifest and the version's current state. */
@@ -82,10 +84,11 @@ interface VersionColumns extends StateColumns {
   manifest: PinnedCircuit['manifest'];
   cost: CircuitCost | null;
   timeout_ms: number | null;
+  has_proved: boolean;
 }
 
 const selectVersions = (condition: Sql) => sql<VersionColumns>`
-SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms FROM circuit_versions WHERE ${condition}`;
+SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms, has_proved FROM circuit_versions WHERE ${condition}`;
 
 interface SummaryColumns extends StateColumns, WorkerColumns {
   setup: VersionSummary['trustedSetup'];
@@ -254,6 +257,11 @@ export class CircuitStore implements CircuitRegistry {
   async suspectFiles(digest: string): Promise<void> {
     const update = sql`UPDATE circuit_files SET is_suspect = true WHERE version_digest = ${fromHex(digest)}`;
     await this.#database.query('reporting a damaged file', update);
+  }
+
+  async markProved(digest: string): Promise<void> {
+    const update = sql`UPDATE circuit_versions SET has_proved = true WHERE digest = ${fromHex(digest)} AND NOT has_proved`;
+    await this.#database.query("recording a circuit version's first proof", update);
   }
 
   /** Suspends one version on behalf of the coordinator. */
@@ -494,6 +502,7 @@ const versionOf = (row: VersionColumns): CircuitVersion => ({
   cost: row.cost ?? estimateCost(row.manifest),
   ...(row.timeout_ms !== null && { timeoutMs: row.timeout_ms }),
   isSuspended: row.suspended_reason !== null,
+  ...(row.has_proved && { hasProved: true }),
   ...(row.suspended_reason !== null && { suspendedReason: row.suspended_reason }),
 });
 

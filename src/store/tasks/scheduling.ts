@@ -561,6 +561,11 @@ export class PgSchedulingStore {
     return readPreloadRequests(this.#database.runner('reading the circuit versions to preload'));
   }
 
+  /** Records that a circuit version has produced a valid proof. */
+  markCircuitProved(digest: string): Promise<void> {
+    return this.#circuits.markProved(digest);
+  }
+
   /** Suspends one circuit version and writes an audit row. Does nothing if the version is already suspended. */
   suspendCircuit(digest: string, reason: string): Promise<void> {
     return this.#circuits.suspendVersion(digest, reason);

@@ -46,7 +46,8 @@ export type Report = CompletionReport | FailureReport;
 export function locationOf({ code, field, details }: ZkraftError): FaultLocation {
   if (code === 'invalid_input') return { field, expectedValues: details.expected };
   const [failed, ...callers] = details.chain ?? [];
-  return failed === undefined ? { signalPosition: details.position } : { callers, ...failed };
+  const { reason, position } = details;
+  return failed === undefined ? { reason, signalPosition: position } : { reason, callers, ...failed };
 }
 
 export const cacheSpaceOf = (error: ZkraftError): CacheSpace | undefined =>

@@ -222,6 +222,10 @@ export class SimulatedStore implements SchedulingStore {
     return new Map(taskIds.map((id) => [id, INPUT]));
   }
 
+  async markCircuitProved(digest: string) {
+    this.versions.set(digest, { ...(this.versions.get(digest) as ScheduledVersion), hasProved: true });
+  }
+
   async suspendCircuit(digest: string) {
     this.versions.set(digest, { ...(this.versions.get(digest) as ScheduledVersion), isSuspended: true });
   }

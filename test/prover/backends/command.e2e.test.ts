@@ -7,7 +7,14 @@ import { join } from 'node:path';
 import { after, afterEach, before, it } from 'node:test';
 import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
 import { readLocalWorker } from '../../../src/cli/shared/network/local-worker.ts';
-import { encodeJoinToken, isProcessAlive, PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
+import {
+  encodeJoinToken,
+  isProcessAlive,
+  PACKAGE_ROOT,
+  sha256Hex,
+  tryReadFile,
+  type ZkraftError,
+} from '../../../src/common/index.ts';
 import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } from '../../../src/prover/index.ts';
 import { areaCircuit } from '../../support/area-circuit.ts';
 import { start, zkraft } from '../../support/cli.ts';
@@ -130,6 +137,8 @@ it('a wrong result or a failure is an error that quotes no output of the program
     setPlan({ ...valid, ...change });
     await assert.rejects(prover.prove(circuit, area.input), (error: Error) => {
       assert.doesNotMatch(`${error.stack} ${error.cause}`, /secret/);
+      const { reason } = (error as ZkraftError).details;
+      assert.equal(reason, message.test('invalid proof') ? 'invalid_proof' : undefined);
       return isCodedError(code, message)(error);
     });
     await assertClean();

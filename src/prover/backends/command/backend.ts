@@ -14,7 +14,7 @@ import { lstat, mkdtemp, readdir, readFile, rm, stat, unlink } from 'node:fs/pro
 import { constants as osConstants, tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { systemCodeOf, ZkraftError } from '../../../common/core/index.ts';
+import { type ErrorDetails, systemCodeOf, ZkraftError } from '../../../common/core/index.ts';
 import { diskFailure, isLockEntry, lockDir, lockHolder } from '../../../common/node/index.ts';
 import { parseProof, parsePublicSignals } from '../../formats/index.ts';
 import { abortedError, closedError, throwIfAborted, timeoutError } from '../../threads/errors.ts';
@@ -263,7 +263,7 @@ class CommandBackend implements Backend {
         .run({ kind: 'self-check', circuitId, verificationKey, ...claim }, { ...limits, isUrgent: true })
         .catch((error) => {
           if (ZkraftError.from(error).code !== 'self_check_failed') throw error;
-          throw new ProgramFailure('wrote an invalid proof');
+          throw new ProgramFailure('wrote an invalid proof', { details: { reason: 'invalid_proof' } });
         });
       return { ...claim, backend: 'command', timings: { ...timings, verifyMs } };
     } catch (error) {
@@ -315,14 +315,22 @@ class Semaphore {
 class ProgramFailure extends Error {
   /** Whether a working program could do the same for a witness that violates a constraint. */
   readonly mayBeWitness: boolean;
+  readonly details: ErrorDetails;
 
-  constructor(problem: string, { mayBeWitness = true } = {}) {
+  constructor(
+    problem: string,
+    { mayBeWitness = true, details = {} }: Partial<Pick<ProgramFailure, 'mayBeWitness' | 'details'>> = {},
+  ) {
     super(problem);
+    this.details = details;
     this.mayBeWitness = mayBeWitness;
   }
 }
 
-/** circom's calculators check the constraints, so a calculated witness is rarely the cause, and its task is retried. */
+/**
+ * circom's calculators check the constraints by default, so a calculated witness is rarely the cause, and its task is
+ * retried. The leader makes an exception with `reviseOnceProved` in src/tasks/faults.ts.
+ */
 function programError(
   failure: ProgramFailure,
   program: string,
@@ -332,7 +340,7 @@ function programError(
   const problem = `the program of zkp.command ${failure.message} (program ${program}, circuit ${circuit.circuitId}, key ${keyPath})`;
   const remedy = "zkraft discards the program's output, so run it by hand with that key and a test witness";
   const isCauseUnknown = failure.mayBeWitness && 'wtns' in input;
-  if (!isCauseUnknown) return new ZkraftError('external_prover_failed', problem, { remedy });
+  if (!isCauseUnknown) return new ZkraftError('external_prover_failed', problem, { remedy, details: failure.details });
   const causes =
     'Either the witness violates a constraint, or the program does not work for this circuit, as when it lacks memory';
   return new ZkraftError('witness_or_prover_failed', `${problem}. ${causes}`, { remedy });

@@ -51,7 +51,7 @@ export const LEGACY_HASH_NOTE =
   'This ceremony began with snarkjs before 0.7, and only those versions of snarkjs, such as 0.6.11, can confirm it. Later versions compute another circuit hash.';
 
 const OTHER_CIRCUIT =
-  'use the r1cs file of the ceremony, compiled with the same circom version and the same one of --O0, --O1 and --O2';
+  'use the r1cs file of the ceremony, compiled with the same circom version, --prime bn128 and the same one of --O0, --O1 and --O2';
 const OTHER_PTAU = 'use the ptau file from which the ceremony started';
 
 /**

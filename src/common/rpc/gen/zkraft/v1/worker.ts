@@ -417,6 +417,8 @@ export interface FaultLocation {
     | undefined;
   /** callers of `template`, innermost first; the leader reads the last 32 */
   callers: TemplateLine[];
+  /** division, index, large_index or invalid_proof; the leader ignores any other */
+  reason?: string | undefined;
 }
 
 /** A line of circom source. */
@@ -3000,6 +3002,7 @@ function createBaseFaultLocation(): FaultLocation {
     signalPosition: undefined,
     expectedValues: undefined,
     callers: [],
+    reason: undefined,
   };
 }
 
@@ -3022,6 +3025,9 @@ export const FaultLocation: MessageFns<FaultLocation> = {
     }
     for (const v of message.callers) {
       TemplateLine.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.reason !== undefined) {
+      writer.uint32(58).string(message.reason);
     }
     return writer;
   },
@@ -3085,6 +3091,14 @@ export const FaultLocation: MessageFns<FaultLocation> = {
             }
 
             message.callers.push(TemplateLine.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.reason = reader.string();
             continue;
           }
         }

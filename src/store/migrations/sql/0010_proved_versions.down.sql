@@ -1,0 +1,1 @@
+ALTER TABLE circuit_versions DROP has_proved;
