@@ -120,7 +120,7 @@ it("the README's figures and its comparison with rapidsnark agree with the saved
   const ratios = (measure: string, tier: string, figure = 'wall_ms') =>
     charted(measure).map((result) => baselineRatio(result, tier, figure));
   const [wasm, native] = ['fma2', 'avx2'].map((tier) => Math.floor(geometricMean(ratios('task', tier))));
-  const claim = `**about ${wasm} times as fast as snarkjs**, or ${native} times with the optional native addon`;
+  const claim = `**about ${wasm} times as fast as snarkjs 0.7.6**, or ${native} times with the optional native addon`;
   assert.ok(readme.includes(claim), `the README must say: ${claim}`);
   // The first row has random leaves with the default settings.
   const coreHours = Math.round(Number(readSaved('worker.json').results[0]?.rows[0]?.figures.core_hours_per_million));
