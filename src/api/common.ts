@@ -11,7 +11,7 @@
  * The store imports only types from this directory, so that a coordinator does not load TypeBox.
  */
 
-import { ERROR_TABLE, type ErrorCode, explainCode, UUID_PATTERN } from '../common/index.ts';
+import { DUPLICATES_LISTED_MAX, ERROR_TABLE, type ErrorCode, explainCode, UUID_PATTERN } from '../common/index.ts';
 import { type TObject, type TObjectOptions, type TProperties, type TSchema, Type } from './typebox.ts';
 
 /**
@@ -206,6 +206,9 @@ const errorDetails = Type.Partial(
     rate: Type.Number({ description: 'requests per second that the rate limit allows, if that limit was reached' }),
     leaf_indices: Type.Array(Type.Integer(), {
       description: 'with the leaves scope, two positions of a duplicate; the change or the sync writes the second',
+    }),
+    other_duplicates: Type.Array(Type.Array(Type.Integer()), {
+      description: `the same for up to ${DUPLICATES_LISTED_MAX - 1} other leaves that would be duplicates, if there are any`,
     }),
     returning_members: Type.Integer({ description: 'number of members for which the change lacks restore_members' }),
     reused_positions: Type.Integer({ description: 'number of indices for which the change lacks reuse_positions' }),

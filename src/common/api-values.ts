@@ -10,8 +10,5 @@ export const DEFAULT_SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'c
 export const SCOPES = [...DEFAULT_SCOPES, 'admin', 'access'] as const;
 export type Scope = (typeof SCOPES)[number];
 
-/** Maximum number of items in a batch. */
-export const BATCH_SIZE_MAX = 1_000;
-
 /** A cursor of the audit log is the time in milliseconds and the ID of the previous page's last entry. */
 export const AUDIT_CURSOR = '^[0-9]{1,14}-[0-9]{1,18}$';

@@ -213,6 +213,19 @@ describe('an import of several versions', () => {
     assert.deepEqual([written, tree.size, tree.sync_base], [1, 4098, undefined]);
   });
 
+  it('names the rows that the tree already has, and says if its count is incomplete', async () => {
+    const id = await create(range(150));
+    const some = new LeafFile(file('some.txt', '201\n202\n1\n204\n205\n150\n207\n208\n3\n'));
+    const message =
+      /line 3 is .* index 0.*\n.*line 6 is .* index 149.*\n.*line 9 is .* index 2.*\n3 leaves are duplicates[.;] (?!The search)/;
+    for (const options of [{}, inPairs])
+      await assert.rejects(client.importLeaves(id, some, { start: 150, ...options }), { message });
+    await assert.rejects(client.importLeaves(id, range(150), { start: 150 }), {
+      message: /100 leaves .* may be duplicates too/,
+    });
+    await assert.rejects(blind().appendLeaves(id, range(3)), { details: {}, message: /one leaf twice, so/ });
+  });
+
   it('returns the tree to its last complete version if it is refused', async () => {
     const id = await create([9n]);
     const options = { ...inPairs, start: 1 };

@@ -94,6 +94,8 @@ describe('the rules of a change', () => {
           const [first = -1, written = -1] = outcome.details.leaf_indices ?? [];
           assert.ok(first !== written && next[first] === next[written] && isNew(next[written] as bigint));
           assert.notEqual(next[written], complete[written]);
+          const listed = [written, ...(outcome.details.other_duplicates ?? []).map(([, index]) => index as number)];
+          assert.deepEqual(listed.map((index) => next[index]).sort(), [...new Set(next.filter(isNew))].sort());
           continue;
         }
         leaves = next;

@@ -2,7 +2,14 @@
  * Imports leaves. Leaf i of the source belongs at index `start + i`: the leaves that the tree already has there are
  * compared, and the others are appended. leaf-sync.ts plans a sync instead.
  */
-import { APPEND_LEAVES_MAX, POSEIDON_INPUTS_MAX, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
+import {
+  APPEND_LEAVES_MAX,
+  DUPLICATES_LISTED_MAX,
+  POSEIDON_INPUTS_MAX,
+  parseElement,
+  plural,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import {
   type Consent,
   checkRowLength,
@@ -28,12 +35,12 @@ import {
   syncAdvice,
   undeclaredRows,
 } from './advice.ts';
-import { changeCounter } from './comparison.ts';
+import { changeCounter, PLACES_MAX } from './comparison.ts';
 import { confirmImport, type Writes } from './confirmation.ts';
 import { checkEmptySource, checkMode, findTree, lastComplete, shapeOf, withTree } from './destination.ts';
 import { type CheckedLeaves, checkCapacity, checkLeaves, chunksOf, openArray } from './leaf-source.ts';
 import { type LeafWriter, syncLeaves } from './leaf-sync.ts';
-import { patientCall, runPlan, type Step } from './plan.ts';
+import { patientCall, runPlan, type Step, withOutcome } from './plan.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 
@@ -186,9 +193,22 @@ async function explainRefusal(
     return statedRootError(message, 'leaves', 'the tree may have another root than the file', wording);
   }
   if (code !== 'duplicate_leaf') return thrown;
-  const [first, index] = details.leaf_indices?.toSorted((a, b) => a - b) ?? [];
-  if (!sync && first !== undefined && index !== undefined && index >= start) {
-    return await duplicateError([{ first, index }], 1, base, leaves, start, wording);
+  const pairs = details.leaf_indices ? [details.leaf_indices, ...(details.other_duplicates ?? [])] : [];
+  const duplicates = pairs
+    .map((pair) => ({ first: Math.min(...pair), index: Math.max(...pair) }))
+    .filter(({ index }) => index >= start)
+    .sort((a, b) => a.index - b.index);
+  if (!sync && duplicates.length > 0) {
+    const error = await duplicateError(
+      duplicates.slice(0, PLACES_MAX),
+      duplicates.length,
+      base,
+      leaves,
+      start,
+      wording,
+    );
+    const isCut = pairs.length === DUPLICATES_LISTED_MAX;
+    return isCut ? withOutcome(error, 'The search ended there, so earlier rows may be duplicates too') : error;
   }
   const remedy = `remove the rows that the tree has (the error names one if the API key has the leaves scope) or, to store a leaf twice, ${passing('allow-duplicates', wording)}`;
   return new ZkraftError(code, problem, { field: 'leaves', remedy, cause: thrown });

@@ -193,7 +193,7 @@ export const unlessForbidden =
   };
 
 /** Adds a sentence about the state of the tree. A message that ends with a command on its own line keeps that line. */
-function withOutcome(error: ZkraftError, outcome: string, remedy?: string): ZkraftError {
+export function withOutcome(error: ZkraftError, outcome: string, remedy?: string): ZkraftError {
   const { code, field, details, lines } = error;
   const last = lines.at(-1);
   const problem = [...lines.slice(0, -1), last ? `${last}. ${outcome}` : outcome];

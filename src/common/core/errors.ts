@@ -36,6 +36,8 @@ export interface ErrorDetails {
   readonly conflict?: string;
   /** `duplicate_leaf`, with the `leaves` scope: two positions of the leaf. The change or the sync writes the second. */
   readonly leaf_indices?: readonly number[];
+  /** `duplicate_leaf`, with the `leaves` scope: the same for up to 99 other leaves that would be duplicates, if there are any. */
+  readonly other_duplicates?: readonly (readonly number[])[];
   /** `change_restores_members`, `change_reuses_positions`: the number of members that would return without consent. */
   readonly returning_members?: number;
   /** `change_restores_members`, `change_reuses_positions`: the number of indices that would be reused without consent. */
@@ -60,6 +62,7 @@ export interface ErrorDetails {
 }
 
 const isCount = (value: unknown): boolean => typeof value === 'number' && value === value >>> 0;
+const isPair = (value: unknown): boolean => Array.isArray(value) && value.length === 2 && value.every(isCount);
 const matches = (pattern: RegExp) => (value: unknown) => typeof value === 'string' && pattern.test(value);
 const isTemplate = matches(/^[\w$]{0,64}$/);
 const isLine = (entry: TemplateLine | null): boolean =>
@@ -81,7 +84,8 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   reused_positions: isCount,
   rate: (value) => typeof value === 'number' && value >= 0.01 && value <= 1e9,
   reason: (value) => REASONS.some((reason) => reason === value),
-  leaf_indices: (value) => Array.isArray(value) && value.length === 2 && value.every(isCount),
+  leaf_indices: isPair,
+  other_duplicates: (value) => Array.isArray(value) && value.every(isPair),
   instances: (value) => Array.isArray(value) && value.length <= 33 && value.every(isCount),
   chain: (value) => Array.isArray(value) && value.length <= 33 && value.every(isLine),
   rejected_items: (value) =>

@@ -1,4 +1,4 @@
-/** The prover's limits that settings, flags and messages are checked against without loading the prover. */
+/** The limits that settings, flags and messages are checked against without loading the prover or a service. */
 
 /** Maximum number of threads of a prover. */
 export const THREADS_MAX = 256;
@@ -15,3 +15,8 @@ export const BEACON_BYTES_MAX = 255;
 /** A beacon is hashed 2^N times, where N is in this range. */
 export const ITERATIONS_EXP_MIN = 10;
 export const ITERATIONS_EXP_MAX = 63;
+
+/** Maximum number of items in a batch. */
+export const BATCH_SIZE_MAX = 1_000;
+/** Maximum number of leaves that `duplicate_leaf` lists. Each costs lookups while the tree is locked. */
+export const DUPLICATES_LISTED_MAX = 100;

@@ -1,5 +1,5 @@
 /** The rules that compare two versions of a tree: a change adds no duplicate, and a rollback restores no member unasked. */
-import { plural, UPDATES_MAX, unpackElements, ZkraftError } from '../../common/index.ts';
+import { DUPLICATES_LISTED_MAX, plural, UPDATES_MAX, unpackElements, ZkraftError } from '../../common/index.ts';
 import { PAGE_LEAVES, type PageId, readLeaves } from '../../prover/internal.ts';
 import type { DataKey } from '../encryption.ts';
 import type { Run } from '../sql.ts';
@@ -34,12 +34,17 @@ export class OpenVersion {
 
 type Positions = readonly [other: number, written: number];
 
-/** Finds a member that has several positions in `after`, and more than in `before`. `written` lists the pages that may differ. */
-async function findNewDuplicate(
+/**
+ * Finds up to `countMax` members that have several positions in `after`, and more than in `before`. `written` lists the
+ * pages that may differ.
+ */
+async function findNewDuplicates(
   before: OpenVersion,
   after: OpenVersion,
   written: readonly PageId[],
-): Promise<Positions | undefined> {
+  countMax: number,
+): Promise<Positions[]> {
+  const duplicates = new Map<bigint, Positions>();
   // From the end of the tree, so that the error blames the later position.
   for await (const page of after.index.pagesWithRepeats(written.toSorted((a, b) => b - a))) {
     const old = await before.leavesOf(page);
@@ -49,30 +54,41 @@ async function findNewDuplicate(
       { eachMax: 2 },
     );
     for (const [n, [i, leaf]] of changed.entries()) {
-      if (found[n]?.length !== 2) continue;
+      if (found[n]?.length !== 2 || duplicates.has(leaf)) continue;
       const positions = await after.positionsOf(leaf);
       const hasOnlyMoved = positions.length <= Math.min(UPDATES_MAX, (await before.positionsOf(leaf)).length);
       if (hasOnlyMoved) continue;
       const index = page * PAGE_LEAVES + i;
-      return [positions.find((other) => other !== index) as number, index];
+      duplicates.set(leaf, [positions.find((other) => other !== index) as number, index]);
+      if (duplicates.size === countMax) return [...duplicates.values()];
     }
   }
-  return undefined;
+  return [...duplicates.values()];
 }
 
-/** Rejects with `duplicate_leaf` if `after` has a new duplicate. The error names its positions only if `showsPositions` is set. */
+/** Rejects with `duplicate_leaf` if `after` has a new duplicate. The error lists the duplicates only if `showsPositions` is set. */
 export async function checkNoNewDuplicate(
   before: OpenVersion,
   after: OpenVersion,
   written: readonly PageId[],
   showsPositions: boolean,
 ): Promise<void> {
-  const indices = await findNewDuplicate(before, after, written);
+  const [indices, ...others] = await findNewDuplicates(
+    before,
+    after,
+    written,
+    showsPositions ? DUPLICATES_LISTED_MAX : 1,
+  );
   if (indices === undefined) return;
   const where = showsPositions ? `at index ${indices[0]} and at index ${indices[1]}` : 'twice';
-  throw new ZkraftError('duplicate_leaf', `the tree would have one leaf ${where}, so nothing was changed`, {
+  const isCut = others.length + 1 === DUPLICATES_LISTED_MAX;
+  const more =
+    others.length > 0
+      ? `, and ${isCut ? 'at least ' : ''}${plural(others.length, 'other leaf', 'other leaves')} twice`
+      : '';
+  throw new ZkraftError('duplicate_leaf', `the tree would have one leaf ${where}${more}, so nothing was changed`, {
     remedy: 'leave that leaf out or, to store it twice, set allow_duplicates',
-    details: showsPositions ? { leaf_indices: indices } : {},
+    details: showsPositions ? { leaf_indices: indices, ...(others.length > 0 && { other_duplicates: others }) } : {},
   });
 }
 
@@ -87,7 +103,7 @@ export async function checkRestoresNoMember(
   let effect = 'drop the entries that were set since then, and bring back those that were deleted or replaced';
   if (shape.kind !== 'sparse') {
     const count = await past.index.countAbsentFrom(present.index, written);
-    if (count === 0 && (await findNewDuplicate(present, past, written)) === undefined) return;
+    if (count === 0 && (await findNewDuplicates(present, past, written, 1)).length === 0) return;
     effect = `bring back ${count > 0 ? plural(count, 'removed or replaced member') : 'a removed duplicate of a member'}`;
   }
   throw new ZkraftError('rollback_restores_members', `a rollback to version ${version} would ${effect}`, {

@@ -44,7 +44,9 @@ function duplicateError(error: ZkraftError, updates: readonly Update[]): ZkraftE
     placeOf(other) === undefined
       ? `is already in the tree at index ${other}, so the change would duplicate it at index ${written}`
       : `repeats the leaf of ${placeOf(other)}, so the tree would have it at index ${other} and at index ${written}`;
-  return new ZkraftError(code, `${subject} ${cause}`, options);
+  const others = details.other_duplicates?.map(([, index]) => placeOf(index) ?? `index ${index}`).reverse();
+  const more = others ? [`Also duplicates: ${others.join('; ')}`] : [];
+  return new ZkraftError(code, [`${subject} ${cause}`, ...more], options);
 }
 
 /** Warns if a change with `report_replaced` has cleared an empty index, or has replaced a member that remains elsewhere. */
