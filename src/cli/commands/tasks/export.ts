@@ -1,6 +1,7 @@
 /** `zkraft tasks export`: saves the proofs of finished tasks as JSON Lines, or their outcomes and costs as CSV. */
 import { resolve } from 'node:path';
 import type { ListedTask, TaskOrBatch, TasksQuery } from '../../../client/index.ts';
+import { ExportTotals, exportedGroups, jsonLinesOf, MEMBER_FIELDS } from '../../../client/task-export.ts';
 import { plural, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import { checkOut } from '../../framework/outputs.ts';
@@ -8,51 +9,8 @@ import { type GatewayContext, gatewayCommand, gatewayFlags } from '../../shared/
 import { csvOf } from './csv.ts';
 import { FILTER_OPTIONS, filtersOf } from './filters.ts';
 
-/** Number of tasks that are written together. */
-const GROUP_TASKS = 64;
 /** An export is never replaced, because the network may have deleted its tasks since. It can identify members. */
 const OUTPUT = { isPrivate: true };
-/** The fields that say which member made a proof. */
-const MEMBER_FIELDS: readonly (keyof ListedTask)[] = ['leaf_index'];
-/** The largest page of tasks that the gateway returns. */
-const PAGE_TASKS = 1_000;
-
-/** What an export has read. */
-class Totals {
-  exported = 0;
-  readonly counts = { completed: 0, failed: 0, cancelled: 0, unfinished: 0 };
-  /** The cost of the exported tasks, and the number of those that have no recorded cost. */
-  provingMs = 0;
-  withoutCost = 0;
-  /** The number of exported Merkle tasks whose leaf index the gateway did not report. */
-  withoutMember = 0;
-  /** The number of exported tasks that no successor has replaced. In a batch, each has its own position. */
-  current = 0;
-  /** The submission time of the first task read. */
-  firstAt: string | undefined;
-  /** The submission time from which no task is missing, if an earlier one has been deleted. */
-  completeFrom: string | undefined;
-  /** The circuit of the first exported task, and whether another has a different one. */
-  circuitId: string | undefined;
-  isMixed = false;
-
-  /** Counts a task, and returns whether the export includes it. */
-  add(task: ListedTask, isCsv: boolean): boolean {
-    const outcome = task.status in this.counts ? (task.status as keyof Totals['counts']) : 'unfinished';
-    this.counts[outcome] += 1;
-    this.firstAt ??= task.created_at;
-    const isIncluded = isCsv ? outcome !== 'unfinished' : outcome === 'completed';
-    if (!isIncluded) return false;
-    this.exported += 1;
-    this.circuitId ??= task.circuit_id;
-    this.isMixed ||= task.circuit_id !== this.circuitId;
-    this.provingMs += Math.round((task.proving_seconds ?? 0) * 1_000);
-    if (task.proving_seconds === undefined) this.withoutCost += 1;
-    if (task.merkle_root !== undefined && task.leaf_index === undefined) this.withoutMember += 1;
-    if (!task.resubmitted_as?.length) this.current += 1;
-    return true;
-  }
-}
 
 export const exportTasks = gatewayCommand(
   'export [batch]',
@@ -84,43 +42,21 @@ export const exportTasks = gatewayCommand(
     const omitted = withMembers ? [] : MEMBER_FIELDS;
     const mustBeComplete = filters.created_after !== undefined && !argv['allow-incomplete'];
 
-    const totals = new Totals();
+    const totals = new ExportTotals();
     const progress = terminal.progress('Exporting', { logsStages: true });
     const fractionAt = await progressMeasure(query, batch, context);
-    async function* tasks(): AsyncGenerator<ListedTask> {
-      let cursor: string | undefined;
-      do {
-        const page = await context.client.tasks({
-          ...query,
-          order: 'oldest',
-          include: 'result',
-          limit: PAGE_TASKS,
-          cursor,
-        });
-        // Tasks can also be deleted during the export, so every page counts.
-        if (page.complete_from !== undefined && mustBeComplete) throw tasksDeleted(page.complete_from, query);
-        totals.completeFrom = page.complete_from ?? totals.completeFrom;
-        yield* page.tasks;
-        cursor = page.next_cursor;
-      } while (cursor !== undefined);
-    }
-    async function* groups(): AsyncGenerator<ListedTask[]> {
-      let group: ListedTask[] = [];
-      let read = 0;
-      for await (const task of tasks()) {
-        if (read++ % GROUP_TASKS === 0) progress.update(fractionAt(task), `${plural(read, 'task')} read`);
-        if (totals.add(task, isCsv)) group.push(task);
-        if (group.length < GROUP_TASKS) continue;
-        yield group;
-        group = [];
-      }
-      yield group;
-    }
+    const groups = exportedGroups(context.client, query, totals, {
+      isCsv,
+      onDeleted(completeFrom) {
+        if (mustBeComplete) throw tasksDeleted(completeFrom, query);
+      },
+      onRead: (task, count) => progress.update(fractionAt(task), `${plural(count, 'task')} read`),
+    });
     const onWritten = (rows: number): void => {
       signal.throwIfAborted();
       progress.count(rows, totals.exported, 'rows written');
     };
-    const content = isCsv ? csvOf(groups(), omitted, onWritten) : jsonLinesOf(groups(), omitted);
+    const content = isCsv ? csvOf(groups, omitted, onWritten) : jsonLinesOf(groups, omitted);
     if (out !== undefined) await writeOutputs({ path: out, ...OUTPUT, content });
     else {
       for await (const text of content) {
@@ -194,23 +130,14 @@ async function progressMeasure(query: TasksQuery, batch: TaskOrBatch | undefined
   };
 }
 
-async function* jsonLinesOf(
-  groups: AsyncIterable<readonly ListedTask[]>,
-  omitted: readonly string[],
-): AsyncGenerator<string> {
-  const blanks = Object.fromEntries(omitted.map((name) => [name, undefined]));
-  for await (const tasks of groups)
-    yield tasks.map((task) => `${JSON.stringify(Object.assign(task, blanks))}\n`).join('');
-}
-
-function completenessLine({ completeFrom, firstAt }: Totals): string {
+function completenessLine({ completeFrom, firstAt }: ExportTotals): string {
   if (completeFrom !== undefined)
     return `The export is complete from ${completeFrom}. Earlier tasks have been deleted.`;
   const start = firstAt === undefined ? '' : ` from its first task, at ${firstAt}`;
   return `The export is complete${start}. No task of its time range has been deleted.`;
 }
 
-function summaryLines(totals: Totals, isCsv: boolean, file?: string): string[] {
+function summaryLines(totals: ExportTotals, isCsv: boolean, file?: string): string[] {
   const { exported, counts, provingMs, withoutCost, isMixed } = totals;
   const what = isCsv ? `${plural(exported, 'task')} with ${provingMs / 1_000} s of proving` : plural(exported, 'proof');
   const lines = [`Exported ${what}${file ? ` to ${file}` : ''}.`];
