@@ -9,6 +9,7 @@ import { type FormEvent, type ReactNode, useEffect, useState } from 'react';
 import { createClient, type Identity, ZkraftError } from '../client/index.ts';
 import { AccessContext, LATE_MS, POLL_MS, reportPreparing } from './api.ts';
 import { Brand, ErrorNotice, Loading, Notice } from './components.tsx';
+import { consoleError } from './errors.ts';
 import { Field, takeFields } from './forms.tsx';
 import { HealthBanner, useHealth } from './health.tsx';
 import { load, store } from './storage.ts';
@@ -91,7 +92,7 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
     let timer: number | undefined;
     const identify = () =>
       client.identity({ retriesMax: 0 }).then(setIdentity, (thrown) => {
-        setFailure(ZkraftError.from(thrown));
+        setFailure(consoleError(thrown));
         timer = window.setTimeout(identify, POLL_MS);
         onError(thrown);
       });

@@ -12,7 +12,7 @@ import {
 import { Link } from 'wouter';
 import type { CallOptions, Client, ZkraftError } from '../client/index.ts';
 import { type Reading, StaleContext, useReading } from './api.ts';
-import { titleOf } from './errors.ts';
+import { canRetry, titleOf } from './errors.ts';
 import { abbreviate, formatCount, formatTime, labelOf, shortId } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
 import { asLastShown, taskPath, useViewQuery } from './location.ts';
@@ -164,17 +164,30 @@ interface PagedProps<T> {
 export function Paged<T extends { next_cursor?: string }>({ readKey, read, pollMs, children }: PagedProps<T>) {
   const [query, change] = useViewQuery();
   const cursors = query.getAll('cursor');
-  const setCursors = (cursor: readonly string[]): void => change({ cursor });
+  /** Shows another page from its start. The button may become disabled, so the list's card takes the focus. */
+  function turn(button: HTMLElement, cursor: readonly string[]): void {
+    change({ cursor });
+    const card = button.closest('section') as HTMLElement;
+    card.tabIndex = -1;
+    card.focus({ preventScroll: true });
+    if (card.getBoundingClientRect().top < 0) card.scrollIntoView();
+  }
   const cursor = cursors.at(-1);
   const reading = useReading([...readKey, cursor], (client, call) => read(client, { cursor, ...call }), pollMs);
   const pager = (next: string | undefined) =>
     (cursors.length > 0 || next !== undefined) && (
       <div className="pager">
         <span className="muted">Page {cursors.length + 1}</span>
-        <Button disabled={cursors.length === 0} onClick={() => setCursors(cursors.slice(0, -1))}>
+        <Button
+          disabled={cursors.length === 0}
+          onClick={({ currentTarget }) => turn(currentTarget, cursors.slice(0, -1))}
+        >
           Previous
         </Button>
-        <Button disabled={next === undefined} onClick={() => next && next !== cursor && setCursors([...cursors, next])}>
+        <Button
+          disabled={next === undefined}
+          onClick={({ currentTarget }) => next && next !== cursor && turn(currentTarget, [...cursors, next])}
+        >
           Next
         </Button>
       </div>
@@ -415,7 +428,7 @@ export function Loaded<T>({ reading, children }: { reading: Reading<T>; children
     );
   }
   if (error === undefined) return <Loading />;
-  const action = error.row.http !== 404 && <Button onClick={retry}>Retry</Button>;
+  const action = canRetry(error) && <Button onClick={retry}>Retry</Button>;
   return <ErrorNotice error={error} action={action} />;
 }
 

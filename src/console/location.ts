@@ -95,3 +95,18 @@ export const workerPath = (workerId: string): string => `/workers/${encodeURICom
 export const treePath = (treeId: string): string => `/trees/${encodeURIComponent(treeId)}`;
 export const circuitPath = (circuitId: string, version?: string): string =>
   `/circuits/${encodeURIComponent(circuitId)}${version === undefined ? '' : `?version=${version}`}`;
+
+/** The page of the existing task that the last submission returned, until the user leaves it. A shared URL must not say this. */
+let repeatedPath: string | undefined;
+addEventListener('hashchange', () => {
+  if (location.hash.slice(1).split('?')[0] !== repeatedPath) repeatedPath = undefined;
+});
+
+/** Returns the path of the task that a submission has returned, and records for `isRepeated` whether it is new. */
+export function submittedPath({ task_id: taskId, created }: { task_id: string; created: boolean }): string {
+  repeatedPath = created ? undefined : taskPath(taskId);
+  return taskPath(taskId);
+}
+
+/** Returns whether the user has come to this task by a submission that created no task. */
+export const isRepeated = (taskId: string): boolean => repeatedPath === taskPath(taskId);

@@ -308,10 +308,82 @@ const markEarlierPath: Step = async (tab, client) => {
   await tab.page.unrouteAll();
 };
 
+const proveTaggedVersion: Step = async (tab, client) => {
+  await client.importLeaves({ name: 'restored', depth: DEPTH }, range(4));
+  await client.tagTree('restored', 'first');
+  await client.removeLeaves('restored', [2]);
+  await client.rollbackTree('restored', 1, { restore_members: true });
+  const note = tab.page.getByText('This is an earlier task');
+  for (const notes of [0, 1]) {
+    await tab.visit('/trees/restored');
+    await tab.choose('Version', 'Tag first (v1)');
+    await tab.click('Look up');
+    await tab.page.locator('.stale').waitFor({ state: 'detached' });
+    await tab.click('Prove leaf 0');
+    await tab.card('Time').waitFor();
+    assert.equal((await client.getTask(shownTaskId(tab))).version, 1);
+    assert.equal(await note.count(), notes);
+  }
+  await tab.inspect('earlier-task');
+  await tab.follow('restored');
+  await tab.card('Root history').waitFor();
+  await tab.page.goBack();
+  await tab.card('Time').waitFor();
+  assert.equal(await note.count(), 0);
+};
+
+const skipRemovedRows: Step = async (tab, client) => {
+  await client.importLeaves({ name: 'payees', depth: DEPTH }, range(4));
+  await client.removeLeaves('payees', [1, 3]);
+  await tab.visit('/trees/payees');
+  await tab.click('Prove a batch');
+  await tab.choose('Select by', 'File of items');
+  await tab.drop('Drop or choose a file of items', 'payees.csv', 'leaf\n1\n\n2\n3\n4\n');
+  await tab.see('First values');
+  await tab.click('Submit batch');
+  await seeError(tab, /payees.csv, line 4, payees.csv, line 6/);
+  await tab.inspect('skip-removed-rows');
+  await tab.page.getByLabel('Skip 2 missing members').check();
+  await tab.click('Submit batch');
+  await tab.see('2 of 2 proved');
+  const indices: unknown[] = [];
+  for await (const item of client.batchResults(shownTaskId(tab))) indices.push(item.leaf_index);
+  assert.deepEqual(indices, [0, 2]);
+};
+
+const nameFields: Step = async (tab) => {
+  const { page } = tab;
+  await tab.visit('/trees/payees');
+  await page.getByLabel('Leaf index').fill('9');
+  await tab.click('Look up');
+  await tab.see('"Leaf index" is out of range');
+  assert.equal(await tab.button('Retry').count(), 0);
+  const json = { success: false, code: 'database_unavailable', error: 'the request failed' };
+  await page.route(/\/path\?/, (route) => route.fulfill({ status: 503, json }));
+  await page.getByLabel('Leaf index').fill('2');
+  await tab.click('Look up');
+  await tab.button('Retry').waitFor();
+  await page.unrouteAll();
+
+  await tab.click('Add leaves');
+  await tab.drop('Drop or choose a file of leaves', 'names.txt', '7\nalice\n');
+  await tab.see('names.txt, line 2');
+  assert.doesNotMatch(await page.getByRole('dialog').innerText(), /docs\//);
+  await tab.drop('names.txt (', 'more.txt', '7\n');
+  await page.getByLabel("Index of the file's first leaf").fill('9');
+  await tab.see('7', tab.card('First rows as they will be stored').getByRole('cell'));
+  await tab.click('Add leaves');
+  await tab.see(`"Index of the file's first leaf" must be`);
+  await tab.click('Close');
+};
+
 const STEPS: Record<string, Step> = {
   'tags are set, moved and deleted, and select the version of a lookup and of a batch': useTags,
   'a batch names its removed leaves by index, and skips exactly those that the user saw': skipRemoved,
   'downloads do not name their leaf, and the shown commands verify them': verifyDownloads,
+  'a proof for a tag has its version, and only a repeated request says that its task is earlier': proveTaggedVersion,
+  "a batch names a file's removed members by their lines, and skips them": skipRemovedRows,
+  "an error names the form's field, and offers a retry only in an outage": nameFields,
   'a proof that waits for keys shows their progress': showKeyGeneration,
   'a sparse tree gets no depth that the user did not enter, and a deleted tree has no actions': keepSparseDepth,
   'a lean tree says why it has no Prove button, and a lookup that hangs marks the earlier answer': markEarlierPath,

@@ -58,12 +58,14 @@ const showTimings: Step = async (tab, client) => {
   await page.reload();
   await tab.see('5.8 s from submission to completion');
   assert.equal(
-    (await tab.card('Time').locator('dl').innerText()).replaceAll(/\s+/g, ' '),
+    (await tab.card('Time').locator('.stage-legend').innerText()).replaceAll(/\s+/g, ' '),
     'Queue 600 ms 10% Download 2.6 s 45% Load 0 ms 0% Witness 500 ms 9% Proof 1.5 s 26% Verification 580 ms 10% Other 20 ms <1%',
   );
   const widthOf = async (selector: string) => (await page.locator(selector).boundingBox())?.width ?? 0;
   assert.equal(Math.round((20 * (await widthOf('.stages [data-stage=download]'))) / (await widthOf('.stages'))), 9);
   assert.equal(await page.locator('.stages > *').count(), 6);
+  await tab.card('Time').locator('summary').press('Enter');
+  await tab.see('Loading the proving key');
   await tab.inspect('timings');
   await tab.stopRewriting();
 
@@ -131,8 +133,12 @@ const filterByTreeAndTime: Step = async (tab, client) => {
   await tab.see('run=payroll', rowsOf(tab));
 
   const before = page.getByLabel('Submitted before');
+  await page.getByLabel('Submitted since').pressSequentially('01152020');
+  await tab.see('Not applied');
+  await tab.inspect('incomplete-time');
   await page.getByLabel('Submitted since').fill('2020-01-15T16:30');
   await page.waitForURL(/since=2020-01-16T00%3A30%3A00.000Z/);
+  await page.getByText('Not applied').waitFor({ state: 'detached' });
   await before.fill('2020-07-15T16:30');
   await page.waitForURL(/until=2020-07-15T23%3A30%3A00.000Z/);
   await tab.see('No matching tasks');
@@ -186,6 +192,18 @@ const keepPage: Step = async (tab, client) => {
     await seeTasks(tab, taskIds.slice(start, start + 20));
     await tab.click('Next');
   }
+  await seeTasks(tab, taskIds.slice(40));
+  await page.setViewportSize(VIEWPORTS.phone);
+  for (const [name, start] of [
+    ['Previous', 20],
+    ['Next', 40],
+  ] as const) {
+    await tab.click(name);
+    await seeTasks(tab, taskIds.slice(start, start + 20));
+    const list = await page.locator('section:focus').boundingBox();
+    assert.ok(list && list.y >= 0 && list.y < VIEWPORTS.phone.height / 2, `after ${name}`);
+  }
+  await page.setViewportSize(VIEWPORTS.desktop);
   const third = taskIds.slice(40);
   for (const goBack of [() => page.goBack(), () => page.locator('.parent').click()]) {
     await seeTasks(tab, third);

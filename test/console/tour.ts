@@ -461,7 +461,7 @@ const changeInBulk: Step = async (tab, { client }) => {
   await tab.page.getByLabel(`Select ${hidden}`).waitFor({ state: 'detached' });
   await tab.page.getByLabel('Select the page').check();
   await tab.page.getByLabel('Select the page').uncheck();
-  await tab.see('Select tasks to cancel or resubmit');
+  await tab.see('Select tasks');
   for (const taskId of [wrong, single, deleted, batch]) await select(taskId);
   await tab.button('Unfinished 3').waitFor();
   await tab.inspect('selection');

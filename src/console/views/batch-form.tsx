@@ -1,18 +1,18 @@
 /** The form that proves a batch of a stored tree's members. Each way to select them has its fields and its parser. */
 import { type ReactNode, useState } from 'react';
 import { type Tree, ZkraftError } from '../../client/index.ts';
-import { parseTreeValue } from '../../common/core/index.ts';
+import { BATCH_SIZE_MAX, parseTreeValue } from '../../common/core/index.ts';
 import { parseIndices } from '../../common/inputs/core.ts';
 import { hasExternalHashes, itemHeaderOf, readBatchItems } from '../../common/inputs/items.ts';
 import { entryColumnsOf } from '../../common/inputs/leaf-text.ts';
 import { parsePastedRow, parsePastedValue } from '../../common/inputs/pasted-rows.ts';
-import type { RowTable } from '../../common/inputs/rows.ts';
+import { type RowTable, readRows } from '../../common/inputs/rows.ts';
 import { type ActionContext, useAccess } from '../api.ts';
 import { useConfirmations } from '../confirmations.tsx';
 import { rowFileOf } from '../files.ts';
 import { formatCount } from '../format.ts';
 import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
-import { taskPath } from '../location.ts';
+import { submittedPath } from '../location.ts';
 import { type Item, type NamedItem, submitBatch } from './batch-submission.ts';
 import {
   type Choices,
@@ -28,8 +28,7 @@ import { PUBLIC_KEY_NOTE } from './path.tsx';
 import { FileError } from './stored-rows.tsx';
 import { selectedVersion, VersionFields } from './version-fields.tsx';
 
-const ITEMS_MAX = 1_000;
-const LIMIT = `Up to ${formatCount(ITEMS_MAX)}`;
+const LIMIT = `Up to ${formatCount(BATCH_SIZE_MAX)}`;
 /** The name of the control that lists the members. */
 const SELECTED = 'selected';
 
@@ -68,7 +67,7 @@ const byIndex = ({ size }: Tree): Way => ({
   ),
   async select(field) {
     const bound = { external_hash: externalHashOf(field) };
-    const indices = parseIndices(field(SELECTED) ?? '', SELECTED, ITEMS_MAX, 'the list');
+    const indices = parseIndices(field(SELECTED) ?? '', SELECTED, BATCH_SIZE_MAX, 'the list');
     return indices.map((index) => ({ item: { leaf_index: index, ...bound }, name: `leaf ${index}` }));
   },
 });
@@ -137,17 +136,24 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
   const hasHashes = table && hasExternalHashes(table);
 
   async function select(field: FieldValue) {
-    if (file === undefined) throw new ZkraftError('invalid_request', 'choose a file of items');
+    if (file === undefined) throw new ZkraftError('usage', 'choose a file of items');
     if (layout.error) throw layout.error;
     if (isSparse && choices.column === undefined) throw new ZkraftError('usage', 'choose a column as the "Key"');
     const advice = table && headerAdvice(table, choices.hashColumns ?? [choices.column], choices);
     if (advice) throw new ZkraftError('usage', advice);
     const externalHash = hasHashes ? undefined : externalHashOf(field);
-    const items = await readBatchItems(rowFileOf(file), ITEMS_MAX, { ...choices, externalHash, wording: FORM_WORDING });
+    const items = await readBatchItems(rowFileOf(file), BATCH_SIZE_MAX, {
+      ...choices,
+      externalHash,
+      wording: FORM_WORDING,
+    });
+    const rows = await readRows(rowFileOf(file), { ...itemHeaderOf(choices), headerLine: choices.headerLine });
+    const places: string[] = [];
+    for await (const batch of rows.batches()) places.push(...batch.map((row) => rows.locate(row)));
     // The reader calls the value of a chosen column a leaf.
     return items.map((item, i) => ({
       item: isSparse && 'leaf' in item ? { key: item.leaf, external_hash: item.external_hash } : item,
-      name: `data row ${i + 1} of ${file.name}`,
+      name: places[i] as string,
     }));
   }
 
@@ -195,7 +201,7 @@ export function BatchForm({ tree }: { tree: Tree }) {
   const way = ways.find((candidate) => candidate.label === label) ?? (ways[0] as Way);
   const { ask, footer } = useConfirmations();
   const prove = async (context: ActionContext, field: FieldValue): Promise<string> =>
-    taskPath(await submitBatch(context, tree.tree_id, selectedVersion(field), await way.select(field), ask));
+    submittedPath(await submitBatch(context, tree.tree_id, selectedVersion(field), await way.select(field), ask));
   return (
     <Form submitLabel="Submit batch" onSubmit={prove} isWaiting={way.isWaiting} footer={footer}>
       <Select

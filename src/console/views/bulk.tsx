@@ -3,6 +3,7 @@ import { useState } from 'react';
 import { type Client, type TaskSummary, ZkraftError } from '../../client/index.ts';
 import type { ActionContext } from '../api.ts';
 import { Badge, Table, TaskLink, type Tone } from '../components.tsx';
+import { consoleError } from '../errors.ts';
 import { formatCount, shortId } from '../format.ts';
 import { Dialog, Form } from '../forms.tsx';
 
@@ -57,7 +58,7 @@ async function apply(client: Client, verb: string, target: BulkTarget, signal: A
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (signal.aborted || error.retryable || error.row.http === 429) throw error;
-    return { target, kind: 'Rejected', message: error.message };
+    return { target, kind: 'Rejected', message: consoleError(error).message };
   }
 }
 

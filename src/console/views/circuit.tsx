@@ -7,7 +7,7 @@ import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } 
 import { saveFile } from '../files.ts';
 import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
-import { circuitPath, taskPath, tasksPath, useViewQuery } from '../location.ts';
+import { circuitPath, submittedPath, tasksPath, useViewQuery } from '../location.ts';
 import { ExternalHashField } from './batch-form.tsx';
 import { Setup } from './circuits.tsx';
 import { declarationOf, InputForm, WitnessForm } from './input-form.tsx';
@@ -255,7 +255,7 @@ function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
       leaf_index: Number(field('leaf_index')),
       external_hash: field('external_hash'),
     };
-    return taskPath((await client.submitMerkleTask(request, { signal })).task_id);
+    return submittedPath(await client.submitMerkleTask(request, { signal }));
   }
   return (
     <Form submitLabel="Submit task" onSubmit={submit}>

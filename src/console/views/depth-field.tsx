@@ -11,6 +11,8 @@ const DEPTHS = {
   sparse: { min: 2, max: SPARSE_DEPTH_MAX, usual: SPARSE_DEPTH_DEFAULT, circuitType: 'merkle-sparse' },
 };
 const KEY_NOTE = 'Keys must differ in their low (depth − 1) bits, so use 161 for addresses and 254 for hashes.';
+const ROOT_NOTE =
+  'The root depends on the depth. zkraft trees root chooses a depth that fits the file, so to compare, pass it --depth';
 const DEFAULT_NOTE = `Without a depth, the tree has depth ${SPARSE_DEPTH_DEFAULT} and refuses keys of more than ${SPARSE_DEPTH_DEFAULT - 1} bits.`;
 
 /**
@@ -35,7 +37,7 @@ export function useDepthField(
   // The default would give a tree that the network cannot prove if it has circuits only for other depths.
   const isOptional = isSparse && suggested === usual;
   const text = texts[kind] ?? String(stated ?? (isSparse ? '' : suggested));
-  const notes = [isSparse && KEY_NOTE, isOptional && DEFAULT_NOTE];
+  const notes = [isSparse ? KEY_NOTE : `${ROOT_NOTE} ${text || 'N'}.`, isOptional && DEFAULT_NOTE];
   const field = (
     <Field
       label="Depth"

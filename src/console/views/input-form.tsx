@@ -1,12 +1,12 @@
 /** The forms that submit a task for a registered circuit: a field for each signal, circom's input JSON, or a witness. */
 import { useState } from 'react';
-import type { Circuit, CircuitInput } from '../../client/index.ts';
+import { type Circuit, type CircuitInput, ZkraftError } from '../../client/index.ts';
 import { decodeText } from '../../common/inputs/text.ts';
 import type { ActionContext } from '../api.ts';
 import { parseJson, readFile } from '../files.ts';
 import { plural } from '../format.ts';
 import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
-import { taskPath } from '../location.ts';
+import { submittedPath } from '../location.ts';
 
 type Signal = NonNullable<Circuit['inputs']>[number];
 
@@ -21,7 +21,7 @@ const FILE_MIB_MAX = 64;
 
 async function readWhole(file: File): Promise<Uint8Array> {
   if (file.size > FILE_MIB_MAX * 2 ** 20)
-    throw new Error(`${file.name} is larger than the limit of ${FILE_MIB_MAX} MiB.`);
+    throw new ZkraftError('file_invalid', `${file.name} is larger than the limit of ${FILE_MIB_MAX} MiB`);
   return await readFile(file);
 }
 
@@ -65,7 +65,7 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
       circuit_version: circuitVersion,
       ...(Array.isArray(input) ? { inputs: input } : { input }),
     };
-    return taskPath((await client.submitProof(request, { signal })).task_id);
+    return submittedPath(await client.submitProof(request, { signal }));
   }
 
   const fields = signals.map((signal) => {
@@ -122,10 +122,10 @@ export function WitnessForm({ circuit_id: circuitId, circuit_version: circuitVer
   const [file, setFile] = useState<File>();
 
   async function submit({ client, signal }: ActionContext) {
-    if (file === undefined) throw new Error('Choose a .wtns file.');
+    if (file === undefined) throw new ZkraftError('usage', 'choose a .wtns file');
     const witness = await readWhole(file);
     const request = { circuit_id: circuitId, circuit_version: circuitVersion, witness };
-    return taskPath((await client.submitProof(request, { signal })).task_id);
+    return submittedPath(await client.submitProof(request, { signal }));
   }
 
   return (

@@ -4,13 +4,13 @@ import { flushSync } from 'react-dom';
 import { Link } from 'wouter';
 import type { SparsePath, Tree, TreePath } from '../../client/index.ts';
 import { TREE_LEAVES_MAX } from '../../common/core/index.ts';
-import { parsePastedRow } from '../../common/inputs/pasted-rows.ts';
+import { parsePastedRow, parsePastedValue } from '../../common/inputs/pasted-rows.ts';
 import { type Access, type Action, useAccess, useReading } from '../api.ts';
 import { Button, Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
 import { formatJson, saveFile } from '../files.ts';
 import { abbreviate, contentsOf, plural } from '../format.ts';
 import { ActionButton, Drafts, Field, Select, takeFields } from '../forms.tsx';
-import { taskPath } from '../location.ts';
+import { submittedPath } from '../location.ts';
 import { formatPositions, type Removal, RemovalDialog, rowHint } from './members.tsx';
 import { type SelectedVersion, selectedVersion, VersionFields } from './version-fields.tsx';
 
@@ -145,8 +145,8 @@ function Path({ tree, target, version, root, tag, onRemove }: Query & { tree: Tr
         return client.lookupLeaf(treeId, { row: await parsePastedRow(target.row, 'the row') }, options);
       }
       return tree.kind === 'sparse'
-        ? client.lookupKey(treeId, target, options)
-        : client.lookupLeaf(treeId, target, options);
+        ? client.lookupKey(treeId, await parsePastedValue(target, '"Key"', 'key'), options)
+        : client.lookupLeaf(treeId, await parsePastedValue(target, '"Leaf value"', 'leaf'), options);
     },
     false,
   );
@@ -156,9 +156,10 @@ function Path({ tree, target, version, root, tag, onRemove }: Query & { tree: Tr
         const subject = path.kind === 'sparse' ? { key: path.key } : { leaf_index: path.leaf_index };
         const keyClaim = (exists: boolean) => (exists ? 'presence' : 'absence');
         const claim = path.kind === 'sparse' ? keyClaim(path.exists) : `leaf ${path.leaf_index}`;
-        const request = { tree_id: treeId, root: path.root, ...subject };
+        // Several versions can have this root, so the request names the version.
+        const request = { tree_id: treeId, version: path.version, ...subject };
         const prove: Action = async ({ client, signal }) =>
-          taskPath((await client.submitMerkleTask(request, { signal })).task_id);
+          submittedPath(await client.submitMerkleTask(request, { signal }));
         const isEmpty = path.kind !== 'sparse' && path.leaf === path.zero_value;
         return (
           <>

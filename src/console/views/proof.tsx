@@ -110,13 +110,13 @@ export const SignalValues = ({ named_public_signals: named }: CompletedTask) => 
   />
 );
 
-type CircuitVersion = Pick<CompletedTask, 'circuit_id' | 'circuit_version'>;
+export type CircuitVersion = Pick<CompletedTask, 'circuit_id' | 'circuit_version'>;
 
 /** The name includes the version, so that the keys of several circuits can share a download folder. */
 const keyFileOf = ({ circuit_id: id, circuit_version: version }: CircuitVersion): string =>
   `${id}-${shortId(version)}-verification_key.json`;
 
-function KeyButton({ circuit }: { circuit: CircuitVersion }) {
+export function KeyButton({ circuit }: { circuit: CircuitVersion }) {
   const { circuit_id: id, circuit_version: version } = circuit;
   const save: Action = async ({ client, signal }) =>
     saveFile(keyFileOf(circuit), formatJson(await client.verificationKey(id, version, { signal })));
@@ -128,7 +128,7 @@ function KeyButton({ circuit }: { circuit: CircuitVersion }) {
 }
 
 /** Shows the command that verifies downloaded files. `target` has its quoted arguments, without the key. */
-const VerifyCommand = ({ circuit, target }: { circuit: CircuitVersion; target: string }) => (
+export const VerifyCommand = ({ circuit, target }: { circuit: CircuitVersion; target: string }) => (
   <div className="field">
     <span className="muted">To verify the downloads, run this in their folder:</span>
     <Commands lines={[`zkraft verify ${target} --vkey ${shellWord(keyFileOf(circuit))}`]} />

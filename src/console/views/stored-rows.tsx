@@ -4,6 +4,7 @@ import { type HashRows, hashLeaf, type ZkraftError } from '../../common/core/ind
 import type { OpenLeaves } from '../../common/inputs/core.ts';
 import { openEntries, openLeaves } from '../../common/inputs/leaf-text.ts';
 import { ErrorNotice, Notice, Table } from '../components.tsx';
+import { consoleError } from '../errors.ts';
 import { type FileReading, rowFileOf } from '../files.ts';
 import { abbreviate } from '../format.ts';
 import { FormError } from '../forms.tsx';
@@ -60,8 +61,10 @@ const Numbers = ({ numbers }: { numbers: readonly bigint[] }) => (
 );
 
 /** Shows an error of a file before its form is submitted, and until the form itself shows that error. */
-export const FileError = ({ error }: { error: ZkraftError }) =>
-  useContext(FormError)?.error.message !== error.message && <ErrorNotice error={error} />;
+export function FileError({ error }: { error: ZkraftError }) {
+  const shown = consoleError(error);
+  return useContext(FormError)?.error.message !== shown.message && <ErrorNotice error={shown} />;
+}
 
 /** `missing` says what the user must choose before the rows can be shown. */
 export function Preview({ reading, missing }: { reading: FileReading<StoredRows>; missing: string | undefined }) {

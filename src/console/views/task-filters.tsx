@@ -1,5 +1,5 @@
 /** The filters of the Tasks page. The URL holds them, with its times in UTC, so that a link means the same to everyone. */
-import { useEffect, useRef } from 'react';
+import { type SyntheticEvent, useEffect, useRef, useState } from 'react';
 import type { Metadata, SubmissionsQuery } from '../../client/index.ts';
 import { useAction, useCircuits, useTreeNames } from '../api.ts';
 import { Button } from '../components.tsx';
@@ -125,9 +125,13 @@ function TimeField({ label, name }: { label: string; name: string }) {
   const [query, change] = useViewQuery();
   const at = query.get(name) ?? '';
   const input = useRef<HTMLInputElement>(null);
+  const [isIncomplete, setIncomplete] = useState(false);
+  // The browser reports no change while the value is incomplete, so every key counts.
+  const check = ({ currentTarget }: SyntheticEvent<HTMLInputElement>) => setIncomplete(!currentTarget.validity.valid);
   // Setting the value would erase an incomplete one, so do that only if the URL has changed for another reason.
   useEffect(() => {
     if (input.current && timeOf(input.current) !== at) input.current.value = fieldValueOf(at);
+    if (at !== '') setIncomplete(false);
   }, [at]);
   return (
     <Field
@@ -137,7 +141,19 @@ function TimeField({ label, name }: { label: string; name: string }) {
       min="2000-01-01T00:00"
       max="9998-12-31T23:59"
       title={`Date and time in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}`}
-      onChange={({ target }) => change({ [name]: timeOf(target) }, { replaces: true })}
+      hint={
+        isIncomplete && (
+          <span className="error-text" role="status">
+            Not applied. Enter both a date and a time.
+          </span>
+        )
+      }
+      onKeyUp={check}
+      onBlur={check}
+      onChange={(event) => {
+        check(event);
+        change({ [name]: timeOf(event.target) }, { replaces: true });
+      }}
     />
   );
 }

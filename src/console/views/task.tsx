@@ -41,11 +41,11 @@ import {
   shortId,
 } from '../format.ts';
 import { ActionButton, DialogButton, Form } from '../forms.tsx';
-import { circuitPath, taskPath, tasksPath, useViewQuery } from '../location.ts';
+import { circuitPath, isRepeated, submittedPath, taskPath, tasksPath, useViewQuery } from '../location.ts';
 import { BulkDialog } from './bulk.tsx';
 import { BatchProofs, Proof, SignalValues, Statement } from './proof.tsx';
 import { isFinished, isResubmittable, TASK_COLUMNS, useTreeLinks } from './tasks.tsx';
-import { Timings } from './timings.tsx';
+import { BatchTimings, Timings } from './timings.tsx';
 
 export function TaskView({ taskId }: { taskId: string }) {
   const reading = useReading(
@@ -79,11 +79,18 @@ export function TaskView({ taskId }: { taskId: string }) {
       <Loaded reading={reading}>
         {(task) => (
           <>
+            {isRepeated(taskId) && (
+              <Notice tone="neutral" title={`This is an earlier ${task.counts ? 'batch' : 'task'}`}>
+                The same request was submitted at <Time at={task.created_at} />, so nothing new was started or charged.
+                The times and the cost below are those of that submission.
+              </Notice>
+            )}
             <TaskNotice {...task} />
             {isResubmittable(task.status, task.counts) && <ReplacedVersion {...task} />}
             {task.proof && <Statement {...task} />}
-            {task.timings_ms && <Timings {...task.timings_ms} />}
+            {task.timings_ms && <Timings timings={task.timings_ms} />}
             {task.counts && <BatchProgress task={task} />}
+            {task.counts && isFinished(task) && <BatchTimings {...task} />}
             <div className={task.counts ? 'stack' : 'columns'}>
               <Card title="Details">
                 <TaskFacts {...task} />
@@ -138,7 +145,7 @@ function TaskActions(task: TaskOrBatch) {
   return (
     <ActionButton
       isPrimary
-      action={async ({ client, signal }) => taskPath((await client.resubmitTask(taskId, { signal })).task_id)}
+      action={async ({ client, signal }) => submittedPath(await client.resubmitTask(taskId, { signal }))}
     >
       Resubmit
     </ActionButton>

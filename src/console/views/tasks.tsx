@@ -22,6 +22,7 @@ import {
 import { abbreviate, formatCount, formatElapsed, inLocalTime, plural, shortId } from '../format.ts';
 import { treePath, useViewQuery } from '../location.ts';
 import { BulkDialog, type BulkRequest } from './bulk.tsx';
+import { ExportDialog } from './export.tsx';
 import { filterOf, isFiltered, Search, type TaskFilter, TaskFilters } from './task-filters.tsx';
 
 export const isFinished = ({ status }: { status: string }): boolean => isTerminal(status);
@@ -148,21 +149,23 @@ function Submissions({ filter }: { filter: TaskFilter }) {
   // The selection keeps its rows, because new tasks and the pager move them off the page.
   const [selected, setSelected] = useState<readonly Submission[]>([]);
   const [request, setRequest] = useState<BulkRequest>();
+  const [exported, setExported] = useState<{ title: string; selected?: readonly Submission[] }>();
   const isSelected = (row: Submission): boolean => selected.some(({ task_id: taskId }) => taskId === row.task_id);
-  const mayChange = can('cancel') || can('submit');
+  const listsProofs = (filter.status ?? 'completed') === 'completed';
 
   /** Returns a box that selects `rows`. Clearing it leaves `kept` selected, which by default is every other row. */
   function checkbox(label: string, rows: readonly Submission[], kept?: readonly Submission[]) {
     const isChecked = rows.every(isSelected);
     const others = selected.filter(({ task_id: taskId }) => !rows.some((row) => row.task_id === taskId));
     const toggle = () => setSelected(isChecked ? (kept ?? others) : [...others, ...rows]);
-    return mayChange && <input type="checkbox" aria-label={label} checked={isChecked} onChange={toggle} />;
+    return <input type="checkbox" aria-label={label} checked={isChecked} onChange={toggle} />;
   }
 
   const header = (rows: readonly Submission[]) => (
     <div className="selection check muted">
       {checkbox('Select the page', rows, [])}
-      {selected.length > 0 ? `${formatCount(selected.length)} selected` : 'Select tasks to cancel or resubmit'}
+      {selected.length > 0 ? `${formatCount(selected.length)} selected` : 'Select tasks'}
+      {listsProofs && <Button onClick={() => setExported({ title: 'Export all proofs' })}>Export all proofs</Button>}
     </div>
   );
 
@@ -177,9 +180,16 @@ function Submissions({ filter }: { filter: TaskFilter }) {
     }
     const cancel = can('cancel') && button('Cancel', (row) => !isFinished(row));
     const resubmit = can('submit') && button('Resubmit', (row) => isResubmittable(row.status, row.progress));
+    const proofs = latest.reduce(
+      (sum, row) => sum + (row.progress?.completed ?? Number(row.status === 'completed')),
+      0,
+    );
+    const title = `Export ${plural(proofs, 'proof')}`;
+    const save = proofs > 0 && <Button onClick={() => setExported({ title, selected: latest })}>{title}</Button>;
     return (
-      (cancel || resubmit) && (
+      (save || cancel || resubmit) && (
         <div className="actions bulk">
+          {save}
           {cancel}
           {resubmit}
         </div>
@@ -200,7 +210,7 @@ function Submissions({ filter }: { filter: TaskFilter }) {
       >
         {({ submissions, next_cursor: nextCursor }, isFirst) => (
           <>
-            {mayChange && submissions.length > 0 && header(submissions)}
+            {submissions.length > 0 && header(submissions)}
             <SubmissionTable
               empty={
                 isFirst && !isFiltered(filter) ? (
@@ -219,6 +229,7 @@ function Submissions({ filter }: { filter: TaskFilter }) {
           </>
         )}
       </Paged>
+      {exported && <ExportDialog {...exported} filter={filter} onClose={() => setExported(undefined)} />}
       {request && <BulkDialog {...request} onClose={close} />}
     </>
   );

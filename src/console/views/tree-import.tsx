@@ -44,7 +44,7 @@ async function importFile(
   { onTree, ...mode }: Pick<ImportOptions, 'merge' | 'allowDuplicates'> & { onTree?: (tree: Tree) => void },
 ): Promise<{ tree: Tree; warning?: string }> {
   const contents = contentsOf(kind);
-  if (file === undefined) throw new ZkraftError('invalid_request', `choose a file of ${contents}`);
+  if (file === undefined) throw new ZkraftError('usage', `choose a file of ${contents}`);
   const { min, max, perFileByte } = APPEND_LEAVES;
   const appendLeavesMax = Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte)));
   let isChecked = false;
