@@ -81,8 +81,8 @@ export function TaskView({ taskId }: { taskId: string }) {
           <>
             {isRepeated(taskId) && (
               <Notice tone="neutral" title={`This is an earlier ${task.counts ? 'batch' : 'task'}`}>
-                The same request was submitted at <Time at={task.created_at} />, so nothing new was started or charged.
-                The times and the cost below are those of that submission.
+                The same request was submitted at <Time at={task.created_at} />, so the network did not repeat it. The
+                times and the cost below are those of that submission.
               </Notice>
             )}
             <TaskNotice {...task} />
