@@ -83,16 +83,11 @@ const LABELS: Readonly<Record<string, string>> = {
   zero_value: '"Zero value"',
 };
 
-/** The gateway does not serve the guides, so a page cannot link to them. */
-const GUIDE = / \(docs\/[^)]*\)/g;
-
-/** A remedy with a flag cannot be followed here. It is omitted if `REMEDIES` has no replacement. */
+/** A remedy of the gateway that has a flag cannot be followed here. It is omitted if `REMEDIES` has no replacement. */
 const FLAG = /(^|\s|\()--[a-z]/;
 
 const inTerms = (text: string): string =>
-  inLocalTime(text)
-    .replaceAll(GUIDE, '')
-    .replaceAll(FIELDS, (field) => TERMS[field as keyof typeof TERMS]);
+  inLocalTime(text).replaceAll(FIELDS, (field) => TERMS[field as keyof typeof TERMS]);
 
 /** Looks up an error. A part of a field, such as `metadata.order`, has the text of that field. */
 const textOf = (texts: Texts, { code, field }: ZkraftError): string | undefined =>

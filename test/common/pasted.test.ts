@@ -26,11 +26,12 @@ it('a pasted row is refused if a value is missing or could be divided', async ()
 });
 
 it('a column of a CSV file can hold rows, unless it holds the numbers of the rows', async () => {
-  function read(text: string) {
+  async function read(text: string) {
     async function* chunks(): AsyncGenerator<Uint8Array, void> {
       yield Buffer.from(text);
     }
-    return readBatchItems({ name: 'f', path: 'f.csv', field: 'items', bytes: text.length, chunks }, 10);
+    const file = { name: 'f', path: 'f.csv', field: 'items', bytes: text.length, chunks };
+    return (await readBatchItems(file, 10)).map(({ item }) => item);
   }
   const cells = ['"11,2"', '11;2', '"[11, 2]"', '"[""11"",""2""]"'];
   const items = await read(`Row,external_hash\n${cells.map((cell) => `${cell},5\n`).join('')}`);

@@ -6,6 +6,7 @@ import { poseidon1, poseidon2 } from 'poseidon-lite';
 import {
   hashRowsInBigInt,
   type LeafOptions,
+  openEntries,
   openLeaves,
   R,
   RootBuilder,
@@ -199,6 +200,8 @@ describe('a saved list', () => {
       ['tags,a\n1;2,7\n3;4,8', { column: 2 }, header(1)],
       ['7,1\t\n8,1\t\n', { column: 1 }, undefined],
       ['7\t\n8\n', {}, undefined],
+      ['7\t\n8\n', { column: 1 }, undefined],
+      ['leaf,\n7,\n8,\n', {}, header(1)],
       ['"7",\n"8"', {}, undefined],
       ['id,a,note\n1,7,x,\n2,8,,\n', { column: 'a' }, header(1), true],
       ['0X7\n0X8', {}, undefined],
@@ -230,7 +233,7 @@ describe('a saved list', () => {
       ['987,1\na,b\n2,3', { hashColumns: ['a', 'b'] }, /values in line 1, above its header in line 2/],
       ['a,b,note\n1,1,987,\n', { column: 'b' }, /does not have 3 cells in line 2, so its numbers may be/],
       ['a,b\n1,987,x\n', { column: 'b' }, /line 2 has 3 columns, but the header in line 1 has 2/],
-      ['5,\n1,987\n6\n', {}, /line 2 has 2 columns/],
+      ['5\n1,987\n6\n', {}, /line 2 has 2 columns/],
       ['1,987,5;6\n2,987,7;8', { column: 2 }, /both at its semicolons and at its commas/],
       ['Export\n987\t1,5\n987\t2,5', { column: 1 }, /both at its tabs and at its commas/],
       ['leaf\n987\n""\n2', {}, /line 3: the value is empty/],
@@ -308,9 +311,13 @@ describe('a saved list', () => {
     assert.equal((await read('7,8\n9,1', { column: 1 })).warning, undefined);
   });
 
+  it('does not take a column named value for the keys of entries', async () => {
+    await assert.rejects(openEntries(memoryFile('value\n7\n8')), { code: 'file_invalid', field: 'key-column' });
+  });
+
   it('has items under a title, with names in any case', async () => {
     const items = await readBatchItems(memoryFile('Batch,2026\nLeaf;External_Hash;2026\n7;5;x\n'), 10);
-    assert.deepEqual(items, [{ leaf: 7n, external_hash: 5n }]);
+    assert.deepEqual(items, [{ item: { leaf: 7n, external_hash: 5n }, place: 'f.csv, line 3' }]);
   });
 
   it('selects items as its options say, and never overlooks their external hashes', async () => {
@@ -320,7 +327,7 @@ describe('a saved list', () => {
       ['a," external_hash\u200b"\n7,5', { column: 'a' }, { leaf: 7n, external_hash: 5n }],
       ['row,leaf_index,external_hash\n"A, left",7,5', {}, { leaf_index: 7, external_hash: 5n }],
     ] as const) {
-      assert.deepEqual((await readBatchItems(memoryFile(content), 10, options))[0], item, content);
+      assert.deepEqual((await readBatchItems(memoryFile(content), 10, options))[0]?.item, item, content);
     }
   });
 

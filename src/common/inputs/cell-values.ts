@@ -6,8 +6,7 @@ type Fault = readonly [matches: (text: string) => boolean, problem: string, reme
 
 const has = (pattern: RegExp) => (text: string) => pattern.test(text);
 const FILL = 'write the value, or delete the row';
-export const TEXT_REMEDY =
-  'correct it or delete the row; to use text in a leaf, hash it first (docs/guides/trees.md#use-text-in-a-leaf)';
+export const TEXT_REMEDY = 'correct it or delete the row; to use text in a leaf, hash it first';
 const RETYPE = 'type the value again';
 
 /** The first fault that matches is the cause. */

@@ -3,7 +3,8 @@ import { isComment, isEmptyLine, isNumeral, startsWithValue } from './cell-kinds
 import { invalid, linesOf, type OnRead, type ParsedRow, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
 
 /** In order of preference. A comma comes last, because it also occurs inside numbers. */
-export const DELIMITERS = ['\t', ';', ','];
+export const DELIMITER_NAMES: Readonly<Record<string, string>> = { '\t': 'tabs', ';': 'semicolons', ',': 'commas' };
+export const DELIMITERS = Object.keys(DELIMITER_NAMES);
 /** A longer number is an address or a hash. */
 const AMOUNT_DIGITS_MAX = 30;
 
@@ -57,7 +58,8 @@ interface Unsplit {
   readonly hasLines?: boolean;
 }
 
-export const unquote = (text: string): string => text.replaceAll(/"[^"]*"/g, '');
+/** Removes the text between quotes. */
+export const unquote = (text: string): string => text.replaceAll(/"[^"]*"/g, '""');
 
 /**
  * Whether two stray quotes have evidently joined rows: two lines of the record are each like the whole, in their number of

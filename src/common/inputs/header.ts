@@ -5,13 +5,12 @@
  * a line of CSV is one only if it cannot be a row. A doubtful line is read as a row, so that an error names it.
  */
 import { isComment, isEmptyLine, isEnsName, isFormulaError, isMissing, isNumeral, isValueLike } from './cell-kinds.ts';
-import { DELIMITERS, type Dialect, hasOddQuotes, splitRecords, unquote } from './delimited.ts';
+import { DELIMITER_NAMES, DELIMITERS, type Dialect, hasOddQuotes, splitRecords, unquote } from './delimited.ts';
 import type { Skipped } from './leaf-checks.ts';
 import { invalid, linesOf, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
 
 /** Number of lines, other than empty lines and comments, in which the header is sought. */
 const HEAD_LINES_MAX = 100;
-const DELIMITER_NAMES: Readonly<Record<string, string>> = { '\t': 'tabs', ';': 'semicolons', ',': 'commas' };
 
 export interface HeaderOptions {
   /** The columns that the caller will read, by name or by number from 1. Empty if it will choose among `usualNames`. */
@@ -68,7 +67,9 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
   const titles = candidates.filter(
     ({ text, line }) => line < header.line && !isComment(text.trim(), isTable ? header.delimiter : undefined),
   );
-  const isUsed = usedColumns(header.cells, options);
+  const isOneColumn = !options.selectors && trimColumns(header.cells, candidates, header.delimiter, {}).length === 1;
+  const names = header.cells.slice(0, isOneColumn ? 1 : undefined);
+  const isUsed = usedColumns(names, options);
   for (const title of titles) {
     const cells = await cellsOf(title, header.delimiter);
     if (!mayBeRow(cells, isUsed)) continue;
@@ -78,29 +79,32 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
   const lines = titles.map(({ line }) => line);
   const asTitles = lines.length > 1 ? `, and lines ${lines.join(', ')} as titles` : `, and line ${lines} as a title`;
   const report = `${file.name}: line ${header.line} was read as the header${lines.length > 0 ? asTitles : ''}`;
-  return {
-    delimiter: header.delimiter,
-    isTable,
-    linesBefore: header.lastLine,
-    names: header.cells,
-    isUsed,
-    skipped: { report, headerLine: header.line, isCertain: named !== undefined && lines.length === 0 },
-  };
+  const skipped = { report, headerLine: header.line, isCertain: named !== undefined && lines.length === 0 };
+  return { delimiter: header.delimiter, isTable, linesBefore: header.lastLine, names, isUsed, skipped };
 }
 
-/** Without a header, the first row gives the columns, apart from empty cells at its end that other rows lack. */
-async function withoutHeader(candidates: Candidate[], found: string | undefined, { selectors }: HeaderOptions) {
+/**
+ * Drops the last cells of a header or a first row if all `lines` are empty there. If the caller selects columns, those that
+ * every line has remain, because a stored job's digest covers them.
+ */
+function trimColumns(cells: readonly string[], lines: Candidate[], delimiter: string, { selectors }: HeaderOptions) {
+  const rows = lines.map(({ text }) => unquote(text).split(delimiter));
+  const filled = Math.max(1, ...rows.map((row) => row.findLastIndex((cell) => cell.trim() !== '') + 1));
+  return cells.slice(0, Math.max(filled, selectors ? Math.min(...rows.map(({ length }) => length)) : 0));
+}
+
+async function withoutHeader(candidates: Candidate[], found: string | undefined, options: HeaderOptions) {
   const delimiter = found ?? ',';
   const rows = candidates.filter(({ text }) => !isComment(text.trim(), found));
-  const cells = rows[0] ? await cellsOf(rows[0], delimiter) : [];
-  const narrowest = Math.min(...rows.map(({ text }) => unquote(text).split(delimiter).length));
-  const columns = cells.slice(0, Math.max(narrowest, cells.findLastIndex((cell) => cell !== '') + 1));
-  // numpy writes the names as a first line `# a,b`. A stored job's digest covers them.
-  const [first] = candidates;
-  const names = selectors && first && isComment(first.text.trim(), delimiter) ? await cellsOf(first, delimiter) : [];
-  const hasNames = names.length > 0 && names.length === columns.length && !names.some(isValueLike);
-  const isUsed = usedColumns(columns, { selectors });
-  return { delimiter, isTable: found !== undefined, linesBefore: 0, isUsed, names: hasNames ? names : undefined };
+  const columns = trimColumns(rows[0] ? await cellsOf(rows[0], delimiter) : [], rows, delimiter, options);
+  // numpy writes the names as a first line `# a,b`. A stored job's digest covers them too.
+  const [first] = candidates.filter(
+    (line, i) => i === 0 && options.selectors && isComment(line.text.trim(), delimiter),
+  );
+  const cells = first && (await cellsOf(first, delimiter));
+  const names = cells?.length === columns.length && !cells.some(isValueLike) ? cells : undefined;
+  const isUsed = usedColumns(columns, { selectors: options.selectors });
+  return { delimiter, isTable: found !== undefined, linesBefore: 0, isUsed, names };
 }
 
 /** Whether a line above the header identifies a member, or has numbers in all used columns. A title can have a number too. */

@@ -8,6 +8,7 @@ import { isNumeral } from './cell-kinds.ts';
 import { explainCell } from './cell-values.ts';
 import { foldName, isNumber } from './header.ts';
 import { checkOptions } from './leaf-text.ts';
+import { invalid as invalidFile } from './row-source.ts';
 import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows } from './rows.ts';
 import { FLAG_WORDING } from './wording.ts';
 
@@ -175,22 +176,14 @@ function externalHashOf(table: RowTable, shared: bigint | undefined, isOptional 
   };
 }
 
-/** Reads the items of one batch. Rejects with `invalid_input` for a bad row, and with `file_invalid` for too many. */
-export async function readBatchItems(
-  file: RowFile,
-  itemsMax: number,
-  options: ItemOptions & Pick<RowOptions, 'headerLine'> = {},
-): Promise<Item[]> {
-  const { name, field } = file;
+/** Reads the items of one batch, with their places. Rejects with `invalid_input` for a bad row, and `file_invalid` for too many. */
+export async function readBatchItems(file: RowFile, itemsMax: number, options: ItemOptions & RowOptions = {}) {
   const header = { ...itemHeaderOf(options), headerLine: options.headerLine };
   const table = withAddressCheck(await readRows(file, header), options);
-  const items: Item[] = [];
-  for await (const { values } of convertRows(table, bindItems(table, options), { field })) {
-    items.push(...values);
-    if (items.length > itemsMax) {
-      const remedy = options.wording ? 'split the file' : 'split the file, or prove it with zkraft submit --items';
-      throw new ZkraftError('file_invalid', `${name} has more than ${itemsMax} rows`, { field, remedy });
-    }
+  const items: { item: Item; place: string }[] = [];
+  for await (const { rows, values } of convertRows(table, bindItems(table, options), { field: file.field })) {
+    items.push(...rows.map((row, i) => ({ item: values[i] as Item, place: table.locate(row) })));
+    if (items.length > itemsMax) throw invalidFile(file, `has more than ${itemsMax} rows`, 'split the file');
   }
   return items;
 }

@@ -147,7 +147,7 @@ export interface EntryOptions extends AddressOptions, Pick<LeafOptions, 'format'
   /** @internal */
   readonly headerLine?: number | undefined;
   /**
-   * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, for a JSON map
+   * The column that holds the keys. Optional for a single column other than `value`, for columns named `key` and `value`, for a JSON map
    * from addresses to numbers, and for two columns without a header, as in the export of a tree. In the last three cases,
    * the values are read too.
    */
@@ -208,7 +208,7 @@ export function entryColumnsOf({ columns, first, shape }: RowTable): [keys?: str
   if (shape === 'map' && columns.join() === 'address,value') return ['address', 'value'];
   // The members of such an object are not columns: it maps keys to values.
   if (isRecord(first?.value) && /^\d/.test(columns[0] ?? '')) return [];
-  if (columns.length < 2) return ['1'];
+  if (columns.length < 2) return values === undefined ? ['1'] : [];
   // A hexadecimal second column more probably holds keys, after row numbers or other keys.
   return columns.join() === '1,2' && !/,0x/i.test(String(first?.value)) ? ['1', '2'] : [];
 }
@@ -218,7 +218,7 @@ function elementReader(
   table: RowTable,
   selector: string,
   flag: string,
-  { option, pass }: Wording,
+  { option, pass, cite }: Wording,
   part?: 'key' | 'value',
 ): (row: Row) => bigint {
   const cell = table.column(selector, option(flag));
@@ -235,7 +235,7 @@ function elementReader(
       const orOne = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', problem, {
         field: part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`,
-        remedy: `${orHeader}${remedy}${orOne}`,
+        remedy: `${orHeader}${remedy}${remedy === TEXT_REMEDY ? cite('trees.md#use-text-in-a-leaf') : ''}${orOne}`,
       });
     }
   };

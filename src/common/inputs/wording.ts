@@ -18,6 +18,8 @@ export interface Wording {
   readonly option: (flag: string) => string;
   /** The verb with which a remedy asks for an option: `pass` for a flag, or `choose` for a field of a form. */
   readonly pass: string;
+  /** Returns the reference to a guide that ends a remedy, which is empty if the user cannot open it. */
+  readonly cite: (guide: string) => string;
   /** Says how to repeat the import. Returns undefined if the interface lacks these options. */
   readonly rerun: (options: Rerun) => Advice | undefined;
 }
@@ -30,6 +32,7 @@ export function rerunFlags(options: Rerun): string {
 export const FLAG_WORDING: Wording = {
   option: (flag) => `--${flag}`,
   pass: 'pass',
+  cite: (guide) => ` (docs/guides/${guide})`,
   rerun: (options) => ({
     text:
       options.mode === 'consent'

@@ -6,23 +6,15 @@ import { parseIndices } from '../../common/inputs/core.ts';
 import { hasExternalHashes, itemHeaderOf, readBatchItems } from '../../common/inputs/items.ts';
 import { entryColumnsOf } from '../../common/inputs/leaf-text.ts';
 import { parsePastedRow, parsePastedValue } from '../../common/inputs/pasted-rows.ts';
-import { type RowTable, readRows } from '../../common/inputs/rows.ts';
+import type { RowTable } from '../../common/inputs/rows.ts';
 import { type ActionContext, useAccess } from '../api.ts';
-import { useConfirmations } from '../confirmations.tsx';
+import { type Confirmations, useConfirmations } from '../confirmations.tsx';
 import { rowFileOf } from '../files.ts';
 import { formatCount } from '../format.ts';
 import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
 import { submittedPath } from '../location.ts';
 import { type Item, type NamedItem, submitBatch } from './batch-submission.ts';
-import {
-  type Choices,
-  ColumnSelect,
-  FORM_WORDING,
-  findAll,
-  headerAdvice,
-  LeafColumns,
-  useColumns,
-} from './columns.tsx';
+import { askingAbout, type Choices, ColumnSelect, findAll, headerAdvice, LeafColumns, useColumns } from './columns.tsx';
 import { hashedColumnsOf, hashHint, rowHint } from './members.tsx';
 import { PUBLIC_KEY_NOTE } from './path.tsx';
 import { FileError } from './stored-rows.tsx';
@@ -127,7 +119,7 @@ function memberColumnsOf(table: RowTable, tree: Tree): Choices {
   return table.columns.length === 1 ? { column: table.columns[0] } : {};
 }
 
-function useFileWay(tree: Tree, canRead: boolean): Way {
+function useFileWay(tree: Tree, canRead: boolean, ask: Confirmations['ask']): Way {
   const isSparse = tree.kind === 'sparse';
   const [file, setFile] = useState<File>();
   const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, itemHeaderOf().usualNames);
@@ -142,18 +134,11 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
     const advice = table && headerAdvice(table, choices.hashColumns ?? [choices.column], choices);
     if (advice) throw new ZkraftError('usage', advice);
     const externalHash = hasHashes ? undefined : externalHashOf(field);
-    const items = await readBatchItems(rowFileOf(file), BATCH_SIZE_MAX, {
-      ...choices,
-      externalHash,
-      wording: FORM_WORDING,
-    });
-    const rows = await readRows(rowFileOf(file), { ...itemHeaderOf(choices), headerLine: choices.headerLine });
-    const places: string[] = [];
-    for await (const batch of rows.batches()) places.push(...batch.map((row) => rows.locate(row)));
+    const options = { ...choices, externalHash, ...askingAbout(ask, 'prove') };
     // The reader calls the value of a chosen column a leaf.
-    return items.map((item, i) => ({
+    return (await readBatchItems(rowFileOf(file), BATCH_SIZE_MAX, options)).map(({ item, place }) => ({
       item: isSparse && 'leaf' in item ? { key: item.leaf, external_hash: item.external_hash } : item,
-      name: places[i] as string,
+      name: place,
     }));
   }
 
@@ -196,10 +181,10 @@ export function BatchForm({ tree }: { tree: Tree }) {
   const canRead = useAccess().can('leaves');
   const isSparse = tree.kind === 'sparse';
   const typed = isSparse ? [BY_KEY] : [byIndex(tree), ...(canRead ? [BY_VALUE, byRow(tree)] : [])];
-  const ways = [...typed, useFileWay(tree, canRead)];
+  const { ask, footer } = useConfirmations();
+  const ways = [...typed, useFileWay(tree, canRead, ask)];
   const [label, setLabel] = useState(tree.row_length ? 'Row' : undefined);
   const way = ways.find((candidate) => candidate.label === label) ?? (ways[0] as Way);
-  const { ask, footer } = useConfirmations();
   const prove = async (context: ActionContext, field: FieldValue): Promise<string> =>
     submittedPath(await submitBatch(context, tree.tree_id, selectedVersion(field), await way.select(field), ask));
   return (

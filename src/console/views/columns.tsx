@@ -6,6 +6,7 @@ import type { EntryOptions, LeafOptions } from '../../common/inputs/leaf-text.ts
 import { columnLabel, type RowOptions, type RowTable } from '../../common/inputs/rows.ts';
 import { readTreeTable, type TreeTable } from '../../common/inputs/tree-exports.ts';
 import { Table } from '../components.tsx';
+import type { Confirmations } from '../confirmations.tsx';
 import { rowFileOf, useFileReading } from '../files.ts';
 import { Field, Select } from '../forms.tsx';
 
@@ -37,12 +38,28 @@ const LABELS: Readonly<Record<string, string>> = {
 export const FORM_WORDING: Wording = {
   option: (flag) => LABELS[flag] ?? flag,
   pass: 'choose',
+  cite: () => '',
   rerun(options) {
     if (options.mode === 'start') return { text: `set ${LABELS.start} to ${options.start}` };
     if (options.mode === 'consent') return { text: 'import the file again, and answer the question' };
     return options.mode === 'sync' ? { text: 'sync the tree, which requires the command line or the SDK' } : undefined;
   },
 };
+
+/**
+ * Returns the options with which a reader asks about each doubt, such as a value that is no address. A form closes after a
+ * successful submission, which would hide a warning.
+ */
+export const askingAbout = (ask: Confirmations['ask'], verb: 'import' | 'prove') => ({
+  wording: FORM_WORDING,
+  allowNonAddresses: true,
+  onWarning: (problem: string): void =>
+    ask({
+      problem,
+      remedy: 'correct the file or, if it is right, tick the box below',
+      answer: `I have checked this; ${verb} it`,
+    }),
+});
 
 type Selector = string | number | undefined;
 

@@ -9,9 +9,9 @@ import { rowFileOf, useFileReading } from '../files.ts';
 import { contentsOf, plural } from '../format.ts';
 import { Checkbox, Field, FileDrop, Select } from '../forms.tsx';
 import {
+  askingAbout,
   type Choices,
   EntryColumns,
-  FORM_WORDING,
   findAll,
   headerAdvice,
   type Layout,
@@ -78,35 +78,27 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
   const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, isSparse ? ['key'] : undefined);
   const { table, exported } = layout.data ?? {};
   const choices: Choices = { ...(layout.data && defaultsOf(layout.data, isSparse, tree, known)), ...chosen };
-  // A value that is no address becomes a question, through `onWarning`.
-  const options = { ...choices, allowNonAddresses: true, wording: FORM_WORDING };
+  const options = { ...choices, ...askingAbout(ask, 'import') };
   const used = isSparse ? [choices.keyColumn, choices.valueColumn] : (choices.hashColumns ?? [choices.column]);
   const missing = table && (missingChoice(table, choices, isSparse) ?? headerAdvice(table, used, choices));
   // The length that the user can declare for leaves that were hashed elsewhere.
   const declarable = choices.hashColumns ? undefined : (tree?.row_length ?? undefined);
   const names = isSparse ? undefined : hashedNames(table, choices);
   const stored = useFileReading(table && !missing ? file : undefined, [choices, isSparse, start], (source, signal) => {
-    const stoppable = { ...options, onRead: () => signal.throwIfAborted() };
+    const stoppable = { ...options, onWarning: undefined, onRead: () => signal.throwIfAborted() };
     return isSparse ? firstEntries(source, stoppable) : firstLeaves(source, stoppable, start);
   });
-
-  // The form closes after a successful submission, which would hide a warning. It is an error until the user accepts it.
-  function onWarning(message: string): void {
-    const problem = message.replace(/\.$/, '');
-    const answer = 'I have checked this; import it';
-    ask({ problem, remedy: 'if it is right, tick the box below', answer });
-  }
 
   /** Returns the readers of the file as leaves and as entries. Throws unless the choices are complete. */
   function prepare(source: File, onRead: Choices['onRead']) {
     if (layout.error) throw layout.error;
     if (missing) throw new ZkraftError('usage', missing);
     if (names && known && isReordered(names, known)) {
-      onWarning(
+      options.onWarning(
         `the last import hashed ${known.join(', ')}, but this one hashes ${names.join(', ')}, which is another order`,
       );
     }
-    const reading = { ...options, onRead, onWarning };
+    const reading = { ...options, onRead };
     return {
       leaves: {
         open: (first = 0, zeroValue?: bigint) =>
