@@ -6,7 +6,8 @@ import { keccakOfAscii } from './keccak.ts';
 
 /** Whether text is an address in mixed case whose EIP-55 checksum is wrong. An address in one case has no checksum. */
 function hasWrongChecksum(text: string): boolean {
-  if (text.length !== 42 || !/^0x(?=.*[a-f])(?=.*[A-F])[0-9a-fA-F]{40}$/.test(text)) return false;
+  if (text.length !== 42 || text === text.toLowerCase() || !/^0x(?=.*[a-f])(?=.*[A-F])[0-9a-fA-F]{40}$/.test(text))
+    return false;
   const digits = text.slice(2);
   const hash = keccakOfAscii(digits.toLowerCase());
   const isCapital = (i: number): boolean => ((hash[i >> 1] as number) & (i % 2 === 0 ? 0x80 : 0x08)) !== 0;

@@ -4,7 +4,7 @@
  */
 import { ZkraftError } from '../core/errors.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
-import { ADDRESS, countsColumns } from './cell-kinds.ts';
+import { countsColumns } from './cell-kinds.ts';
 import { columnLabel, ERRORS_MAX, type Row, type RowTable } from './rows.ts';
 import { FLAG_WORDING, type Wording } from './wording.ts';
 
@@ -49,7 +49,8 @@ export function withAddressCheck(table: RowTable, options: AddressOptions, ...ze
     tallies[at] ??= { values: 0, addresses: 0, others: [] };
     const tally = tallies[at];
     tally.values += 1;
-    if (ADDRESS.test(value)) tally.addresses += 1;
+    // The caller has checked the digits.
+    if (value.length === 42 && value[1] === 'x') tally.addresses += 1;
     else if (tally.others.length <= ERRORS_MAX && !DECIMAL_ADDRESS.test(value)) tally.others.push(row);
   }
 
