@@ -236,6 +236,12 @@ describe('a saved list', () => {
       ['5\n1,987\n6\n', {}, /line 2 has 2 columns/],
       ['1,987,5;6\n2,987,7;8', { column: 2 }, /both at its semicolons and at its commas/],
       ['Export\n987\t1,5\n987\t2,5', { column: 1 }, /both at its tabs and at its commas/],
+      ['a,b,note\n1,5,\n987,1,5E+18,\n', { column: 'b' }, /does not have 3 cells in line 3/],
+      ...[`0x${'b'.repeat(40)}, 987, 12`, `0x${'b'.repeat(40)},,12`, 'bob.eth,987,12'].map((row) => [
+        `a,b,note\n0x${'a'.repeat(40)},5,"VIP\n${row}"\n`,
+        { hashColumns: ['a', 'b'] },
+        /quote in line 2/,
+      ]),
       ['leaf\n987\n""\n2', {}, /line 3: the value is empty/],
       ['a,b\n987,1\n"",""\n2,2', { column: 'b' }, /line 3: column b is empty/],
       ['"987"\n""\n"2"', { format: 'jsonl' }, /line 2: the value is empty/],
@@ -317,7 +323,7 @@ describe('a saved list', () => {
 
   it('has items under a title, with names in any case', async () => {
     const items = await readBatchItems(memoryFile('Batch,2026\nLeaf;External_Hash;2026\n7;5;x\n'), 10);
-    assert.deepEqual(items, [{ item: { leaf: 7n, external_hash: 5n }, place: 'f.csv, line 3' }]);
+    assert.deepEqual(items, [{ item: { leaf: 7n, external_hash: 5n }, place: 'f, line 3' }]);
   });
 
   it('selects items as its options say, and never overlooks their external hashes', async () => {

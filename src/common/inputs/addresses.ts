@@ -23,12 +23,8 @@ export interface AddressOptions {
   readonly wording?: Wording;
 }
 
-/** The values of a column, or of one position in its arrays, that are not zero values. `others` are the first rows without an address. */
-interface Tally {
-  values: number;
-  addresses: number;
-  readonly others: Row[];
-}
+/** The values of a column, or of one position in its arrays, that are not zeros. `others` are the first rows without an address. */
+type Tally = { values: number; addresses: number; readonly others: Row[] };
 
 /**
  * Returns a view of a table that checks the columns which are selected through it, when `convertRows` first completes a pass.

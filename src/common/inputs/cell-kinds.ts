@@ -11,7 +11,7 @@ export const isFormulaError = (cell: string): boolean =>
   FORMULA_ERROR.test(cell) || /^(Err:\d{3}|Loading(\.{3}|…))$/.test(cell);
 
 /** Whether a cell is a decimal or hexadecimal number, perhaps with stray characters around it. */
-export const isNumeral = (cell: string): boolean => /^\W*([0\\]x[0-9a-f]+|\d[\d.,]*)\W*$/i.test(cell);
+export const isNumeral = (cell: string): boolean => /^\W*([0\\]x[0-9a-f]+|\d([\d.,]*\d)?)\W*$/i.test(cell);
 
 /** Whether a cell is how spreadsheets, databases and programs write a missing value. */
 export const isMissing = (cell: string): boolean =>

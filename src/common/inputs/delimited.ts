@@ -1,5 +1,5 @@
 /** Parses the rows of CSV and of plain lists. header.ts decides where they start and what separates their cells. */
-import { isComment, isEmptyLine, isNumeral, startsWithValue } from './cell-kinds.ts';
+import { isComment, isEmptyLine, isEnsName, isNumeral, startsWithValue } from './cell-kinds.ts';
 import { invalid, linesOf, type OnRead, type ParsedRow, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
 
 /** In order of preference. A comma comes last, because it also occurs inside numbers. */
@@ -62,15 +62,20 @@ interface Unsplit {
 export const unquote = (text: string): string => text.replaceAll(/"[^"]*"/g, '""');
 
 /**
- * Whether two stray quotes have evidently joined rows: two lines of the record are each like the whole, in their number of
- * cells, the space after a separator, and the kind of value in every used column.
+ * Whether two stray quotes have evidently joined rows, because two lines of the record each look like one. Such a line has as
+ * many cells, and either names a member in a used column, or has the same spacing and numbers in the same used columns.
  */
 function hidesRow(text: string, cells: readonly string[], delimiter: string, isUsed: readonly boolean[] = []): boolean {
-  const kindOf = (cell: string): string => (isNumeral(cell) ? String(cell.length > AMOUNT_DIGITS_MAX) : 'text');
-  const shapeOf = (line: string, parts: readonly string[]): string =>
-    [line.includes(`${delimiter} `), ...parts.map((part, at) => isUsed[at] && kindOf(part))].join();
-  const whole = shapeOf(unquote(text), cells);
-  return text.split(/[\r\n]+/).filter((line) => shapeOf(line, line.split(delimiter)) === whole).length > 1;
+  const isMember = (cell: string): boolean => isEnsName(cell) || (isNumeral(cell) && cell.length > AMOUNT_DIGITS_MAX);
+  const isSpaced = (line: string): boolean => line.includes(`${delimiter} `);
+  const isLike = (part: string, at: number): boolean => !isUsed[at] || (isNumeral(part) && !isMember(cells[at] ?? ''));
+  const spaced = isSpaced(unquote(text));
+  const rows = text.split(/[\r\n]+/).filter((line) => {
+    const parts = line.split(delimiter);
+    const hasMember = parts.some((part, at) => isUsed[at] && isMember(part));
+    return parts.length === cells.length && (hasMember || (isSpaced(line) === spaced && parts.every(isLike)));
+  });
+  return rows.length > 1;
 }
 
 /**
@@ -85,6 +90,8 @@ export async function* parseDelimited(
 ): AsyncGenerator<ParsedRow[], void> {
   const quoting = 'remove it, or put the whole cell in quotes and double each quote inside it';
   const brokenQuotes = (line: number) => invalid(file, `has a misplaced or unclosed quote in line ${line}`, quoting);
+  const joining = 'if they are rows, remove the quotes around them; if they are the text of a cell, put it on one line';
+  const joinedRows = (line: number) => invalid(file, `has lines like rows after a quote in line ${line}`, joining);
   const checkWidth = isUsed && widthCheck(file, isUsed);
   /** Since the last row, the first line such as `#####`, and whether there was a comment with text for it to frame. */
   let [barLine, hasText] = [0, false];
@@ -135,11 +142,11 @@ export async function* parseDelimited(
     const texts = records.map(({ value }) => value);
     const cells = await splitRecords(texts, delimiter);
     const rows = records.map(({ line }, i) => ({ value: cells[i], line }));
-    const broken = records.findIndex(
-      (record, i) => !cells[i] || (record.hasLines && hidesRow(record.value, cells[i], delimiter, isUsed)),
+    const end = rows.findIndex(
+      ({ value }, i) => !value || (records[i]?.hasLines && hidesRow(texts[i] as string, value, delimiter, isUsed)),
     );
-    yield broken < 0 ? rows : rows.slice(0, broken);
-    if (broken >= 0) throw brokenQuotes((rows[broken] as { line: number }).line);
+    yield end < 0 ? rows : rows.slice(0, end);
+    if (end >= 0) throw (cells[end] ? joinedRows : brokenQuotes)((rows[end] as { line: number }).line);
     for (const [i, record] of records.entries()) checkWidth?.(record, cells[i] as string[]);
   }
   if (open) throw brokenQuotes(open.line);
@@ -162,7 +169,8 @@ function widthCheck(file: RowFile, isUsed: readonly boolean[]): (record: Unsplit
     if (cells.length < width && !/[\r\n]$/.test(value)) {
       throw invalid(file, `ends inside line ${line}, which lacks columns`, `if the file is complete, ${remedy}`);
     }
-    if (numberLine === 0 && cells.some((cell, at) => at >= usedWidth && isNumeral(cell))) numberLine = line;
+    const isNumber = (cell: string): boolean => isNumeral(cell) || (cells.length > width && /^\d/.test(cell));
+    if (numberLine === 0 && cells.some((cell, at) => at >= usedWidth && isNumber(cell))) numberLine = line;
     if (unevenLine === 0 || numberLine === 0) return;
     const problem = `does not have ${width} cells in line ${unevenLine}, so its numbers may be in the wrong columns (see line ${numberLine})`;
     throw invalid(file, problem, remedy);

@@ -88,8 +88,7 @@ export function columnOf<T>(
 /** Returns the converter of rows to items. It selects by `key` if that is a column, unless `leaf_index` or `options` select. */
 export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row) => Item {
   const own = ownColumns(table, ['key', 'leaf_index', 'leaf'], options);
-  const isByKey = own.includes('key') && !own.includes('leaf_index') && !hasColumns(options);
-  if (!isByKey) return bindLeafItems(table, options);
+  if (!own.includes('key') || own.includes('leaf_index') || hasColumns(options)) return bindLeafItems(table, options);
   const key = columnOf(table, 'key', 'an item', parseTreeValue);
   const externalHash = externalHashOf(table, options.externalHash);
   return (row) => ({ key: key(row), external_hash: externalHash(row) });
@@ -119,15 +118,13 @@ export function bindLeafItems(table: RowTable, options: ItemOptions = {}): (row:
 }
 
 function bindMemberColumns(table: RowTable, { column, hashColumns, wording = FLAG_WORDING }: ItemOptions) {
-  const { option } = wording;
   checkOptions({ column, hashColumns, wording }, table);
-  if (hashColumns === undefined) {
-    return columnOf(table, String(column), option('column'), (value, name) => ({ leaf: parseTreeValue(value, name) }));
-  }
-  const cells = hashColumns.map((selector) =>
-    columnOf(table, String(selector), option('hash-columns'), parseTreeValue),
-  );
-  return (row: Row) => ({ row: cells.map((cell) => cell(row)) });
+  const place = wording.option(hashColumns ? 'hash-columns' : 'column');
+  const cells = (hashColumns ?? [column]).map((selector) => columnOf(table, String(selector), place, parseTreeValue));
+  return (row: Row) => {
+    const values = cells.map((cell) => cell(row));
+    return hashColumns ? { row: values } : { leaf: values[0] as bigint };
+  };
 }
 
 /** Selects by the one column of the items that is named `leaf`, `leaf_index` or `row`. */

@@ -1,5 +1,5 @@
 /** Guesses the format of a file of rows from its name and its start, and chooses the parser. */
-import { parseDelimited } from './delimited.ts';
+import { DELIMITER_NAMES, parseDelimited } from './delimited.ts';
 import { type Head, type HeaderOptions, PLAIN_LIST, readHead } from './header.ts';
 import { startsJsonInString, treeInString, type Unwrapped, unwrap } from './json-layouts.ts';
 import { linesOfMembers, parseArray, parseJsonLines, quoteNumbers, readDocument, tryParse } from './json-rows.ts';
@@ -47,11 +47,11 @@ export async function detectLayout(
   }
   const isCsv = format === 'csv' || /\.[ct]sv$/i.test(file.path);
   const found = format === 'lines' ? PLAIN_LIST : await readHead(file, options, isCsv);
-  const descriptions = { '\t': 'tab-separated values', ';': 'CSV (separated by semicolons)', ',': 'CSV' };
+  const csv = found.delimiter === ',' ? 'CSV' : `CSV (separated by ${DELIMITER_NAMES[found.delimiter as string]})`;
   return {
     ...found,
     format: found.delimiter ? 'csv' : 'lines',
-    description: descriptions[found.delimiter as ','] ?? 'a list with one value per line',
+    description: found.delimiter ? csv : 'a list with one value per line',
     parse: (onRead) => parseDelimited(file, found, onCommentedOut, onRead),
   };
 }

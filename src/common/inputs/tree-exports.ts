@@ -37,7 +37,8 @@ const FORMATS: readonly Format[] = [
 ];
 
 /** Names that may describe a tree, without `_` and `-`. Outside a known format, they are neither used nor ignored. */
-const PROPERTY = /^(merkle)?(tree)?(depth|n?levels|(?<=tree)height|root(hash)?|(default)?zero(value|element|leaf)?)$/i;
+const PROPERTY =
+  /^(merkle)?(tree)?(depth|arity|n?levels|(?<=tree)height|root(hash)?|(default)?zero(value|element|leaf)?)$/i;
 const SEMAPHORE_3_DEPTH_MIN = 16;
 
 type JsonObject = Readonly<Record<string, unknown>>;
@@ -62,7 +63,7 @@ export async function readTreeTable(
     const match = findFormat(document);
     object = match.object;
     stated = statementsOf(match, contents === 'leaves' ? MERKLE_DEPTH_MAX : SPARSE_DEPTH_MAX);
-    if ((object._arity ?? '2') !== '2') throw invalid(file, 'is the export of a tree that is not binary');
+    if (match.unknown.some((name) => /arity$/i.test(name))) throw invalid(file, 'is of a tree that is not binary');
     return match.hasLevels ? unwrapLevels(object[match.list as string]) : undefined;
   }
   function unwrapLevels(levels: unknown): Unwrapped | undefined {
@@ -105,6 +106,7 @@ function findFormat(document: JsonObject): Match {
   const members = [{ path: [], value: document }, ...membersOf(document, (object) => !isMap(object))];
   const names = members
     .filter(({ path, value }) => PROPERTY.test(String(path.at(-1)).replaceAll(/[_ -]/g, '')) && textOf(value) !== '')
+    .filter(({ path, value }) => !/arity$/i.test(path.join()) || value !== '2')
     .map(({ path }) => path.join('.'));
   const matches = FORMATS.flatMap((format) => {
     const { list, depth, zeroValue, root } = format;

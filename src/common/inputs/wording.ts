@@ -29,14 +29,11 @@ export function rerunFlags(options: Rerun): string {
   return options.mode === 'start' ? `--start ${options.start}` : `--${options.mode}`;
 }
 
+const CONSENT = 'set restore_members and reuse_positions in the options';
+
 export const FLAG_WORDING: Wording = {
   option: (flag) => `--${flag}`,
   pass: 'pass',
   cite: (guide) => ` (docs/guides/${guide})`,
-  rerun: (options) => ({
-    text:
-      options.mode === 'consent'
-        ? 'set restore_members and reuse_positions in the options'
-        : `import it with ${rerunFlags(options)}`,
-  }),
+  rerun: (options) => ({ text: options.mode === 'consent' ? CONSENT : `import it with ${rerunFlags(options)}` }),
 };

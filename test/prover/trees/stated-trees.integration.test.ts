@@ -100,6 +100,11 @@ describe('a file of leaves', () => {
     }
   });
 
+  it('is refused if its tree is not binary', async () => {
+    await assert.rejects(build({ depth: 8, arity: 5, leaves }), { code: 'file_invalid', message: /not binary/ });
+    assert.equal((await build({ depth: 8, arity: 2, leaves })).root, imt(8).root);
+  });
+
   it('is refused if it looks like a Semaphore group and leaves its zero value open', async () => {
     const group = { id: '1', name: 'voters', members, depth: 16 };
     await assert.rejects(build(group), new RegExp(`pass --depth 16 --zero-value ${ZERO};`));
