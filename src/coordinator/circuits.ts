@@ -24,6 +24,8 @@ const LIMITS = { max: 4_096, sizeMax: 16 * 1024 * 1024 };
 type VersionStore = Pick<SchedulingStore, 'circuitVersions' | 'suspendCircuit' | 'markCircuitProved'>;
 
 export class CircuitCatalog {
+  /** The specs of the delivered tasks that supply a witness. Their proofs show nothing about a version's calculator. */
+  readonly witnessTasks = new WeakSet<object>();
   readonly #store: VersionStore;
   readonly #blobs: Pick<BlobStore, 'get'>;
   readonly #versions = new FairCache<{ circuit: ScheduledVersion | undefined; readMs: number }>(LIMITS);

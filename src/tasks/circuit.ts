@@ -250,6 +250,12 @@ function readTask({ payload, input }: TaskContent<Binding>) {
   throw invalidInput('the input of the task does not match its payload');
 }
 
+/** Returns whether a task has a witness in place of input signals. Reads only the length of its first signal's name. */
+export function suppliesWitness({ payload, input }: TaskContent<{ readonly kind: string }>): boolean {
+  const at = 2 + (256 * (input[0] ?? 0) + (input[1] ?? 0)) * BOUND_SIGNAL_BYTES;
+  return payload.kind === 'circuit' && input[at] === 0 && input[at + 1] === 0;
+}
+
 /** Returns a task's input signals by name, or its witness as a .wtns file. */
 function proverInput(signals: readonly ReturnType<typeof readRecord>[]): CircuitInput | Uint8Array {
   const [first] = signals;

@@ -10,6 +10,7 @@ export {
   encodeSignals,
   parseExpectedSignal,
   SIGNALS_BYTES_MAX,
+  suppliesWitness,
   witnessTask,
 } from './circuit.ts';
 export * from './faults.ts';

@@ -198,7 +198,7 @@ describe('fault attribution', () => {
 
   for (const code of ['self_check_failed', 'circuit_wasm_invalid']) {
     coordinatorTest(
-      `${code} suspends only a version that has never proved, also under a new leader`,
+      `${code} suspends only a version that has never proved an input, also under a new leader`,
       async (fixture) => {
         const [proved, unproved] = [await addCircuit(fixture), await addCircuit(fixture)];
         let worker = await addWorker(fixture, 'a');
@@ -209,6 +209,9 @@ describe('fault attribution', () => {
           return [...new Set(rows.map(({ errorCode }) => errorCode)), circuit.isSuspended()];
         };
         proved.submit();
+        await worker.prove();
+        // No bound signal, and a signal without a name, which is a witness.
+        unproved.submit({ input: new Uint8Array(8) });
         await worker.prove();
         assert.deepEqual(await failThree(proved), ['unsatisfied_constraint', false]);
         await fixture.restart();

@@ -9,6 +9,7 @@ import type { Logger } from '../../common/index.ts';
 import { fromHex, SharedResource, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/index.ts';
 import type { ScheduledVersion, SchedulingStore } from '../../store/index.ts';
+import { suppliesWitness } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import { type LeaseRef, liveLease, logFieldsIn, tasksSharingEpoch, taskUnder } from '../state/index.ts';
@@ -31,7 +32,7 @@ export interface DeliveriesOptions {
   readonly ownsDatabase: () => boolean;
   readonly channel: TaskChannel;
   readonly leases: LeaseTable;
-  readonly catalog: Pick<CircuitCatalog, 'require'>;
+  readonly catalog: Pick<CircuitCatalog, 'require' | 'witnessTasks'>;
   readonly limitsOf: (lease: LeaseRef, circuit: ScheduledVersion) => CircuitLimits;
   /** Callback for each read of an assignment's inputs, with the error if it failed. */
   readonly onOutcome: (error?: ZkraftError) => void;
@@ -170,8 +171,9 @@ export class Deliveries {
     for (const { spec, attempt } of tasksSharingEpoch(replica.state, lease)) {
       const { id: taskId, requestId, traceId, payload } = spec;
       const input = inputs.get(taskId);
-      if (input !== undefined)
-        items.push({ taskId, attempt, requestId, traceId, payload: JSON.stringify(payload), input });
+      if (input === undefined) continue;
+      if (suppliesWitness({ payload, input })) catalog.witnessTasks.add(spec);
+      items.push({ taskId, attempt, requestId, traceId, payload: JSON.stringify(payload), input });
     }
     if (items.length === 0) return;
     const circuit = { circuitId: first.spec.circuitId, manifestDigest: fromHex(first.spec.circuitDigest) };

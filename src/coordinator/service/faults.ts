@@ -108,8 +108,9 @@ export class CircuitSuspender {
     this.#logger = logger;
   }
 
-  recordSuccess(digest: string): void {
+  recordSuccess(digest: string, usedCalculator: boolean): void {
     this.#faults.delete(digest);
+    if (!usedCalculator) return;
     this.#catalog.markProved(digest).catch((error: unknown) => {
       this.#logger.warn(
         { circuit_version: digest, err: error },

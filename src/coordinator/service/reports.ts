@@ -241,7 +241,7 @@ export class Reports {
         next !== undefined && isSameRequest(next.task.spec, task.spec) && next.backend === backend;
       if (sharesLineWithNext) continue;
       const tasks = taskIds.length;
-      this.#suspender.recordSuccess(circuitDigest);
+      this.#suspender.recordSuccess(circuitDigest, !catalog.witnessTasks.has(task.spec));
       // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits,
       // so those IDs would make the set of label values unbounded.
       const proved = catalog.cached(circuitDigest);
