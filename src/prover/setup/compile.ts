@@ -69,7 +69,7 @@ export const CIRCOM_VERSION = '2.2.3';
 /** circom's errors for a `pragma circom` with a later version, and for an unknown pragma such as `pragma prime`. */
 const NEEDS_NEWER_COMPILER = /^error\[(P1003|P1011)\]/m;
 const NEWER_COMPILER_REMEDY =
-  `the built-in compiler is circom ${CIRCOM_VERSION}, whereas pragma prime and circomlib 3 need 2.3. Use circomlib 2, or install a later circom and run ` +
+  `the built-in compiler is circom ${CIRCOM_VERSION}, whereas pragma prime and circomlib 3 need 2.3. Remove what needs it, or install a later circom and run ` +
   'circom NAME.circom --r1cs --wasm --sym --O2 --prime bn128 -l node_modules, and then zkraft setup --r1cs NAME.r1cs --out DIRECTORY';
 /** Matches a path in a copy of circomlib, up to the directory of its templates. */
 const IN_CIRCOMLIB = /^.*[\\/]circomlib[\\/]circuits(?=[\\/]|$)/;
