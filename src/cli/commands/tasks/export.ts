@@ -1,7 +1,7 @@
 /** `zkraft tasks export`: saves the proofs of finished tasks as JSON Lines, or their outcomes and costs as CSV. */
 import { resolve } from 'node:path';
 import type { ListedTask, TaskOrBatch, TasksQuery } from '../../../client/index.ts';
-import { ExportTotals, exportedGroups, jsonLinesOf, MEMBER_FIELDS } from '../../../client/task-export.ts';
+import type { ExportTotals } from '../../../client/task-export.ts';
 import { plural, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import { checkOut } from '../../framework/outputs.ts';
@@ -38,13 +38,14 @@ export const exportTasks = gatewayCommand(
     const batch = argv.batch === undefined ? undefined : await findBatch(argv.batch, context);
     // The cost of a batch includes its replaced items.
     const query = { ...filters, ...(batch && { batch_id: batch.task_id, include_replaced: isCsv }) };
-    const omitted = withMembers ? [] : MEMBER_FIELDS;
+    const exporting = await import('../../../client/task-export.ts');
+    const omitted = withMembers ? [] : exporting.MEMBER_FIELDS;
     const mustBeComplete = filters.created_after !== undefined && !argv['allow-incomplete'];
 
-    const totals = new ExportTotals();
+    const totals = new exporting.ExportTotals();
     const progress = terminal.progress('Exporting', { logsStages: true });
     const fractionAt = await progressMeasure(query, batch, context);
-    const groups = exportedGroups(context.client, query, totals, {
+    const groups = exporting.exportedGroups(context.client, query, totals, {
       isCsv,
       onDeleted(completeFrom) {
         if (mustBeComplete) throw tasksDeleted(completeFrom, query);
@@ -56,7 +57,7 @@ export const exportTasks = gatewayCommand(
       progress.count(rows, totals.exported, 'rows written');
     };
     const csv = isCsv ? await import('./csv.ts') : undefined;
-    const content = csv?.csvOf(groups, onWritten, omitted) ?? jsonLinesOf(groups, omitted);
+    const content = csv?.csvOf(groups, onWritten, omitted) ?? exporting.jsonLinesOf(groups, omitted);
     if (out !== undefined) await writeOutputs({ path: out, ...OUTPUT, content });
     else {
       for await (const text of content) {
