@@ -61,7 +61,8 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
   ],
   'tasks export --out': [
     { args: '', shape: /^(\{"task_id".*"proof".*\}\n)+$/, again: 'refuses', isPrivate: true },
-    { args: '--format csv', shape: /^\ufefftask_id,status,/, again: 'refuses', isPrivate: true },
+    // Decoding standard output drops the byte order mark, whereas a file is read as bytes.
+    { args: '--format csv', shape: /^(\xef\xbb\xbf)?task_id,status,/, again: 'refuses', isPrivate: true },
   ],
   'circuits export --out': [
     { args: 'product', file: 'circuit.zkey', shape: /^zkey/, again: 'replaces' },

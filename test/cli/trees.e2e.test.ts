@@ -302,10 +302,12 @@ describe('stored trees', () => {
     assert.deepEqual(await leavesOf(client, 'killed'), [...LEAVES, '5', '6']);
   });
 
-  it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
+  it('the command that a refused import prints corrects the list, and a mistyped address needs a flag', async () => {
     const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
     const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
-    assert.match((await run(command)).stderr, /mistyped: column 1 .* not in --leaves it's.txt, line 2/);
+    const mistyped = /column 1 .* not in --leaves it's.txt, line 2/;
+    assert.match((await cli(command)).error.message, mistyped);
+    assert.match((await run(`${command} --allow-non-addresses`)).stderr, mistyped);
     file("it's.txt", `${a}\n${b}`);
     const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
     const [printed, confirmed] = [doubled, unconfirmed].map(
@@ -339,7 +341,7 @@ describe('stored trees', () => {
     const reference = new Merkletree(new InMemoryDB(new Uint8Array()), true, 161);
     for (const [i, key] of keys.entries()) await reference.add(key, BigInt(i));
     const root = String((await reference.root()).bigInt());
-    const rows = keys.map((key, i) => `0x${key.toString(16).toUpperCase()},"a, b",${i}\r\n`);
+    const rows = keys.map((key, i) => `0x${key.toString(16).padStart(40, '0').toUpperCase()},"a, b",${i}\r\n`);
     const list = `--entries ${file('list.csv', `\ufeffaddress,reason,code\r\n${rows.join('')}${rows[0]}`)}`;
     const flags = `${list} --key-column address --value-column code`;
     assert.match((await cli(`trees import list ${flags}`)).error.message, /add --kind sparse --depth N/);
