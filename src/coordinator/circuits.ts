@@ -32,7 +32,7 @@ export class CircuitCatalog {
   readonly #keys = new FairCache<VerifyingCircuit>(LIMITS);
   /** Reads of keys in progress, which concurrent callers share. */
   readonly #keyReads = new Map<string, Promise<VerifyingCircuit>>();
-  /** Versions that this process has seen a valid proof of, and whether that is stored or being stored. */
+  /** The versions for which this process has accepted a proof. `isStored` is false if recording that in the database failed. */
   readonly #proved = new FairCache<{ isStored: boolean }>({ max: LIMITS.max });
 
   constructor(store: VersionStore, blobs: Pick<BlobStore, 'get'>) {

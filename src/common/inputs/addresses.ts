@@ -40,7 +40,7 @@ export function withAddressCheck(table: RowTable, options: AddressOptions, ...ze
   let counted = 0;
 
   function count(tallies: Tally[], at: number, value: unknown, row: Row): void {
-    // The first name in the header of pandas is not an empty position.
+    // Zeros are exempt, except in a first row 0,1,...: pandas writes that as a header, and it must be reported.
     if (typeof value !== 'string' || (zero.test(value) && !(row.number === 0 && countsColumns(row.value)))) return;
     tallies[at] ??= { values: 0, addresses: 0, others: [] };
     const tally = tallies[at];

@@ -32,7 +32,7 @@ export const isValueLike = (cell: string): boolean =>
 /** Whether a line has only separators and white space. */
 export const isEmptyLine = (line: string): boolean => /^[\s,;]*$/.test(line);
 
-/** Whether a row is 0, 1 and so on, as the header that pandas writes for columns without names is. */
+/** Whether the cells of a row are 0, 1, 2 and so on. pandas writes such a header if the columns have no names. */
 export const countsColumns = (cells: unknown): boolean =>
   Array.isArray(cells) && cells.length > 1 && cells.every((cell, i) => cell === String(i));
 

@@ -42,7 +42,7 @@ function partOf({ task_id: taskId, progress, created_at: createdAt }: Submission
 export function ExportDialog({ title, filter, selected, onClose }: ExportProps) {
   const { ask, footer } = useConfirmations();
   const [saved, setSaved] = useState<Saved>();
-  // The status of a batch is not that of its items.
+  // Drop the status filter: an unfinished or failed batch can have completed items, whose proofs belong in the export.
   const { status: _status, ...query } = filter;
 
   function onDeleted(completeFrom: string): void {
