@@ -170,7 +170,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   }
   if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
-  const migratedVersion = database && (await migrateRestored(options.database, database.schemaVersion));
+  const migratedVersion = database && (await migrateRestored(options, database.schemaVersion));
   const raft = target && { dir: target.dir, previousDataDir, recovered };
   return { manifest, database, undone: losses.undone, uploadedFiles: missing.length, migratedVersion, raft };
 }
@@ -190,8 +190,12 @@ async function uploadFiles(from: string, files: readonly S3File[], options: Rest
 }
 
 /** Returns the new schema version, if the database needed a migration. */
-async function migrateRestored(database: DatabaseOptions, restoredVersion: number): Promise<number | undefined> {
-  const { current } = await migrate(database, 'up').catch((cause: unknown) => {
+async function migrateRestored(
+  { database, onProgress }: RestoreOptions,
+  restoredVersion: number,
+): Promise<number | undefined> {
+  const reportStep = (_: number, step: string): void => onProgress?.(0.95, `migrating the database: ${step}`);
+  const { current } = await migrate(database, 'up', { onProgress: reportStep }).catch((cause: unknown) => {
     throw new ZkraftError('migration_failed', `the backup was restored, but not migrated: ${messageOf(cause)}`, {
       cause,
       remedy: 'remove the cause, and run zkraft admin migrate up',

@@ -91,7 +91,9 @@ export async function startDatabase(services: ServiceStack, options: DatabaseOpt
   failed.catch(() => {});
   onProgress(0.05, 'migrating the database');
   const { connectionString } = postgres;
-  await migrate(connectionString, 'up');
+  await migrate(connectionString, 'up', {
+    onProgress: (_, step) => onProgress(0.05, `migrating the database: ${step}`),
+  });
   const store = await openStoreWithKeyFile(dir, { ...options.store, connectionString, logger });
   services.addClosable('store', () => store.close());
   await publishKeys(store, { ...options, onProgress: (fraction, stage) => onProgress(0.1 + 0.9 * fraction, stage) });

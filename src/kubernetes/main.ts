@@ -84,7 +84,10 @@ async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }:
     found.keyIds,
     keys.map(masterKeyId),
   );
-  logger.info({ version: (await migrate(found.database, 'up')).current }, 'the schema is up to date');
+  const { current } = await migrate(found.database, 'up', {
+    onProgress: (_, step) => logger.info({ step }, 'migrating'),
+  });
+  logger.info({ version: current }, 'the schema is up to date');
 }
 
 async function requireSecret(field: string, name: string, keys: readonly string[]): Promise<void> {

@@ -58,7 +58,8 @@ export {
 export { type BatchRow, type BatchStore, CHAIN_LINKS_MAX, type ItemResult } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
 export type { ListPosition } from './tasks/lists.ts';
-export type { ReadyTask, TaskEvent, TaskRow, TaskSummary } from './tasks/rows.ts';
+export { type ReadyFilter, type ReadyKey, type ReadyTask, readyFromStart } from './tasks/ready.ts';
+export type { TaskEvent, TaskRow, TaskSummary } from './tasks/rows.ts';
 export {
   type CancelRequest,
   type ClusterRow,
@@ -67,11 +68,8 @@ export {
   type PendingCount,
   PROJECTION_CONNECTION,
   PROJECTION_ROWS_MAX,
-  type ReadyFilter,
-  type ReadyKey,
   type ReadyOwners,
   readCluster,
-  readyFromStart,
   type SchedulingStore,
   type TaskProjection,
 } from './tasks/scheduling.ts';

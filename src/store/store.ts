@@ -179,7 +179,11 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     plannerSettings: { plan_cache_mode: 'force_custom_plan' },
     applicationName: PROJECTION_CONNECTION,
   });
-  const queue = openPool({ ...singleConnection, plannerSettings: { enable_sort: 'off' } });
+  // Planning the query for ready tasks would take longer than running it. These settings leave only one plan.
+  const queue = openPool({
+    ...singleConnection,
+    plannerSettings: { enable_sort: 'off', enable_seqscan: 'off', plan_cache_mode: 'force_generic_plan' },
+  });
   const observer = openPool(singleConnection);
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);

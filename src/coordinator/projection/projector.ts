@@ -14,7 +14,7 @@ import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
 import type { ClusterRow, SchedulingStore, TaskEvent, TaskProjection } from '../../store/index.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import type { HistoryRecord, Task } from '../state/index.ts';
+import { type CoordinatorState, type HistoryRecord, isLive, type Task } from '../state/index.ts';
 
 export interface ProjectorOptions {
   readonly replica: Replica;
@@ -29,15 +29,15 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-/** Number of rows at which a batch is full. With three events for each task, such a batch still fits in one statement. */
-const BATCH_ROWS = 320;
+/** Number of rows at which a batch is full. */
+const BATCH_ROWS = 800;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;
 /**
- * Minimum interval between the starts of two batch writes. Under load, this limit delays the write of each task's
- * result by half the interval on average.
+ * The interval between the starts of two writes grows with the size of the first, because a statement's fixed cost is that
+ * of dozens of rows. A full batch is written at once, and the outcome of a single task after the minimum.
  */
-const BATCH_MS_MIN = 20;
+const INTERVAL = { msMin: 20, msPerRow: 3, msMax: 200 };
 /**
  * Maximum rows per SQL statement. A batch can exceed this limit and need several statements, because the changes of one
  * Raft log entry are never split between batches, and an entry such as `outbox_refilled` can change every task.
@@ -60,8 +60,10 @@ export class Projector {
   #running: Promise<void> | undefined;
   #closed = false;
   #failures = 0;
-  /** Start time of the last batch write, on the `performance.now()` clock. */
-  #batchMs = Number.NEGATIVE_INFINITY;
+  /** The start of the last write, on the `performance.now()` clock, and its number of rows. */
+  #lastWrite = { atMs: Number.NEGATIVE_INFINITY, rows: 0 };
+  /** The latest `projected` proposal. It resolves with its error, if any. */
+  #recording: Promise<unknown> | undefined;
   #backoff: { timer: NodeJS.Timeout; resolve: () => void } | undefined;
 
   constructor(options: ProjectorOptions) {
@@ -85,6 +87,9 @@ export class Projector {
    */
   async claim(): Promise<void> {
     const { replica, store, logger } = this.#options;
+    // A proposal that committed later could remove changes that a restored database lacks. A failed one is repeated below.
+    await this.#recording;
+    this.#recording = undefined;
     // Confirm leadership first: a deposed leader must not terminate the new leader's database connection.
     await replica.log.readIndex();
     const { clusterId, predecessors } = replica.status();
@@ -223,21 +228,22 @@ export class Projector {
   async #projectBatch(): Promise<boolean> {
     const { replica, store, metrics } = this.#options;
     const cluster = this.#cluster;
-    if (cluster === undefined || replica.state.outbox.size === 0) return false;
-    const gatherMs = this.#batchMs + BATCH_MS_MIN - performance.now();
-    if (gatherMs > 0) await sleep(gatherMs);
-    // Write nothing if the projector was stopped during the sleep.
+    if (cluster === undefined) return false;
+    const { rows, upto } = await this.#gather(cluster.cursor);
     if (this.#closed) return false;
-    const { rows, history, upto } = this.#collect();
+    if (upto === 0) {
+      await this.#awaitRecording();
+      return false;
+    }
+    const history = historyOf(replica.state, cluster.cursor, upto);
     const startedMs = performance.now();
-    this.#batchMs = startedMs;
-    const cursor = Math.max(upto, cluster.cursor);
+    this.#lastWrite = { atMs: startedMs, rows: rows.length };
     let moved = true;
     const longest = Math.max(rows.length, history.length);
     for (let at = 0; moved && at < longest; at += STATEMENT_ROWS_MAX) {
       const end = at + STATEMENT_ROWS_MAX;
       const isLastStatement = end >= longest;
-      const next = isLastStatement ? cursor : cluster.cursor;
+      const next = isLastStatement ? upto : cluster.cursor;
       moved = await store.project(cluster, cluster.cursor, next, rows.slice(at, end), history.slice(at, end));
     }
     if (!moved) {
@@ -247,42 +253,102 @@ export class Projector {
       await this.claim();
       return true;
     }
-    this.#cluster = { ...cluster, cursor };
+    this.#cluster = { ...cluster, cursor: upto };
     for (const { taskId, provingMs } of rows) {
       if (provingMs !== undefined) this.#chargedMs.delete(taskId);
     }
     metrics.time('coordinator_projection_seconds', performance.now() - startedMs);
-    // This command removes the written changes from the outbox, and the finished tasks from the replicated state.
-    await replica.propose({ kind: 'projected', upto }, { deferrable: true });
+    await this.#awaitRecording();
+    // This command removes the written changes from the outbox, and the finished tasks from the replicated state. The
+    // next batch starts at the cursor, so it need not wait for the commit.
+    this.#recording = replica.propose({ kind: 'projected', upto }, { deferrable: true }).then(
+      () => undefined,
+      (error) => error,
+    );
     return true;
   }
 
-  #collect(): { rows: TaskProjection[]; history: TaskEvent[]; upto: number } {
-    const { state } = this.#options.replica;
-    const rows: TaskProjection[] = [];
-    let upto = 0;
-    let bytes = 0;
-    for (const [id, index] of state.outbox) {
-      const isFull = rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES;
-      // The cursor is a log index, so a batch must have all the changes of its last entry.
-      const beginsEntry = index > upto;
-      if (isFull && beginsEntry) break;
-      upto = index;
-      const task = state.tasks.get(id);
-      if (task === undefined) continue;
-      rows.push(rowOf(task, index, task.provingMs ?? this.#chargedMs.get(id)));
-      bytes += task.publicSignals?.length ?? 0;
-    }
-    const firstLater = state.history.findIndex((record) => record.index > upto);
-    const records = firstLater === -1 ? state.history : state.history.slice(0, firstLater);
-    return { rows, history: records.map(eventOf), upto };
+  async #awaitRecording(): Promise<void> {
+    const error = await this.#recording;
+    if (error !== undefined) throw error;
   }
+
+  /** Waits until the changes after `cursor` are due, and returns their rows and last log index, which is 0 if there are none. */
+  async #gather(cursor: number): Promise<{ rows: TaskProjection[]; upto: number }> {
+    const { replica } = this.#options;
+    const { msMin, msPerRow, msMax } = INTERVAL;
+    const { atMs, rows: lastRows } = this.#lastWrite;
+    for (;;) {
+      const { changes, upto, isFull } = collect(replica.state, cursor);
+      const intervalMs = hasSingleOutcome(changes) ? msMin : Math.max(msMin, Math.min(msMax, msPerRow * lastRows));
+      const leftMs = atMs + intervalMs - performance.now();
+      if (leftMs <= 0 || isFull || upto === 0 || this.#closed) {
+        const rows = changes.map(({ task, index }) =>
+          rowOf(task, index, task.provingMs ?? this.#chargedMs.get(task.spec.id)),
+        );
+        return { rows, upto };
+      }
+      await sleep(Math.min(leftMs, msMin));
+    }
+  }
+}
+
+interface Change {
+  readonly task: Task;
+  /** Index of the log entry that last changed the task. */
+  readonly index: number;
+}
+
+/** Returns the first batch of the changes after `cursor`. */
+function collect(state: CoordinatorState, cursor: number): { changes: Change[]; upto: number; isFull: boolean } {
+  const changes: Change[] = [];
+  let upto = 0;
+  let bytes = 0;
+  for (const [id, index] of state.outbox) {
+    if (index <= cursor) continue;
+    // The cursor is a log index, so a batch must have all the changes of its last entry.
+    const beginsEntry = index > upto;
+    if (beginsEntry && (changes.length >= BATCH_ROWS || bytes >= BATCH_BYTES)) return { changes, upto, isFull: true };
+    upto = index;
+    const task = state.tasks.get(id);
+    if (task === undefined) continue;
+    changes.push({ task, index });
+    bytes += task.publicSignals?.length ?? 0;
+  }
+  return { changes, upto, isFull: false };
+}
+
+/** Returns whether a task has lost its lease or finished, and no other change belongs to its request. */
+function hasSingleOutcome(changes: readonly Change[]): boolean {
+  const isSingle = new Map<string, boolean>();
+  for (const { task } of changes)
+    isSingle.set(task.spec.requestId, !isLive(task) && !isSingle.has(task.spec.requestId));
+  return [...isSingle.values()].includes(true);
+}
+
+/**
+ * Returns the events after `cursor` and up to `upto`, except those for which a task's row stands: the assignment and the
+ * completion of its last lease. If that lease is live and its row belongs to a later batch, the lease can end before the
+ * row is written, so its assignment is returned too.
+ */
+function historyOf({ history, tasks, outbox }: CoordinatorState, cursor: number, upto: number): TaskEvent[] {
+  const events: TaskEvent[] = [];
+  for (const record of history) {
+    const { taskId, kind, index } = record;
+    if (index > upto) break;
+    if (index <= cursor || kind === 'completed') continue;
+    const task = kind === 'assigned' ? tasks.get(taskId) : undefined;
+    const isInRow = task?.epoch === index && (task.phase === 'completed' || outbox.get(taskId) === index);
+    if (!isInRow) events.push(eventOf(record));
+  }
+  return events;
 }
 
 const bytesOf = (text: string | null): Uint8Array | null => (text === null ? null : Buffer.from(text, 'base64'));
 
 /** Converts a task to its database row. `fenceIndex` is the index of the log entry that last changed the task. */
 function rowOf(task: Task, fenceIndex: number, provingMs: number | undefined): TaskProjection {
+  const hasLease = isLive(task) || task.phase === 'completed';
   return {
     taskId: task.spec.id,
     fenceIndex,
@@ -291,7 +357,8 @@ function rowOf(task: Task, fenceIndex: number, provingMs: number | undefined): T
     status: task.phase,
     attempt: task.attempt,
     workerId: task.workerId,
-    leaseEpoch: task.phase === 'assigned' || task.phase === 'in_progress' ? task.epoch : null,
+    leaseEpoch: hasLease ? task.epoch : null,
+    assignedAtMs: hasLease ? task.assignedAtMs : null,
     notBeforeMs: task.notBeforeMs,
     startedAtMs: task.startedAtMs,
     completedAtMs: task.completedAtMs,

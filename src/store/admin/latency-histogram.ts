@@ -11,9 +11,13 @@ const BIN_RATIO = 1.1;
 /** A bin would carry into the next one at 10^12 tasks in the retention period. */
 const BIN_DIGITS = 12;
 
-/** Returns an SQL expression for the histogram of one latency, which is null if the expression `ms` is. */
-export const histogramOf = (ms: Sql): Sql =>
-  sql`('1e' || ${raw(BIN_DIGITS)} * floor(ln(CASE WHEN ${ms} < 1 THEN 1 ELSE ${ms} END) / ln(${raw(BIN_RATIO)}::float8))::int)::numeric`;
+/** Returns an SQL expression for the bin of a latency, which is null if the expression `ms` is. */
+export const binOf = (ms: Sql): Sql =>
+  sql`floor(ln(CASE WHEN ${ms} < 1 THEN 1 ELSE ${ms} END) / ln(${raw(BIN_RATIO)}::float8))::int`;
+
+/** Returns an SQL expression for the histogram of `count` latencies in one bin, which is null if the bin is. */
+export const histogramOf = (bin: Sql, count: Sql): Sql =>
+  sql`(${count} || 'e' || ${raw(BIN_DIGITS)} * ${bin})::numeric`;
 
 /** Returns the nearest-rank percentiles of a histogram of `count` latencies, in whole milliseconds up to `maxMs`. */
 export function percentilesOf(histogram: string, count: number, maxMs: number | null) {

@@ -17,7 +17,7 @@ import { type PageBounds, type PageQuery, pageBounds, pageOf, pageWith } from '.
 import { faultOf, SUCCESSORS_COLUMN, SUMMARY_COLUMNS, type SummaryColumns, type TaskSummary } from '../tasks/rows.ts';
 import { isInRange, type ListPage, type ListQuery, matches, readPage } from '../tasks/search.ts';
 import { capacityKey, HAS_LEADER, hasDedicatedWorkers } from '../tasks/waiting-reasons.ts';
-import { histogramOf, percentilesOf } from './latency-histogram.ts';
+import { binOf, histogramOf, percentilesOf } from './latency-histogram.ts';
 import type { HealthFacts, PublishedStatus, ServiceFacts, ServiceReport, StoredStatus } from './status.ts';
 
 export interface StatisticsRow extends Readonly<ReturnType<typeof percentilesOf>> {
@@ -65,14 +65,17 @@ const CURRENT_BUCKET = currentBucket(sql`seconds`);
 export const countOutcomes = (changed: Sql): Sql => sql`
   INSERT INTO task_statistics AS total
     (owner, seconds, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms, latency_histogram)
-  SELECT coalesce(owner, ${NETWORK_OWNER}), seconds, ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
-         count(*) FILTER (WHERE status = 'cancelled'), coalesce(sum(latency_ms), 0), max(latency_ms),
-         coalesce(sum(${histogramOf(sql`latency_ms`)}), 0)
+  SELECT coalesce(owner, ${NETWORK_OWNER}), seconds, ${CURRENT_BUCKET}, sum(completed), sum(failed), sum(cancelled),
+         coalesce(sum(sum_ms), 0), max(max_ms), coalesce(sum(${histogramOf(sql`bin`, sql`completed`)}), 0)
   FROM (
-    SELECT owner, status, CASE WHEN status = 'completed'
-      THEN greatest(0, date_part('epoch', completed_at - created_at) * 1000) END AS latency_ms
-    FROM ${changed} WHERE status IN ('completed', 'failed', 'cancelled')
-  ) AS outcomes, ${BUCKETS}
+    SELECT owner, ${binOf(sql`latency_ms`)} AS bin, count(latency_ms) AS completed, sum(latency_ms) AS sum_ms, max(latency_ms) AS max_ms,
+      count(*) FILTER (WHERE status = 'failed') AS failed, count(*) FILTER (WHERE status = 'cancelled') AS cancelled
+    FROM (
+      SELECT owner, status, CASE WHEN status = 'completed'
+        THEN greatest(0, date_part('epoch', completed_at - created_at) * 1000) END AS latency_ms
+      FROM ${changed} WHERE status IN ('completed', 'failed', 'cancelled') OFFSET 0
+    ) AS outcomes GROUP BY 1, 2
+  ) AS bins, ${BUCKETS}
   GROUP BY seconds, ROLLUP (owner)
   ON CONFLICT (owner, seconds, bucket) DO UPDATE SET
     completed = total.completed + excluded.completed, failed = total.failed + excluded.failed,
@@ -211,11 +214,11 @@ function submissions(owner: string, query: SubmissionQuery, ids: readonly string
   const batchMetadata = sql`(SELECT metadata FROM tasks WHERE batch_id = given.id ORDER BY position LIMIT 1)`;
   const found = ids
     ? sql`${givenOf('tasks', sql`NOT is_item AND ${matches(owner, query)}`)}
-      UNION ALL ${givenOf('batches', matches(owner, query, batchMetadata))}`
+      UNION ALL ${givenOf('batches', matches(owner, query, { metadata: batchMetadata }))}`
     : sql`SELECT * FROM (${newestSubmissions(filter, statuses)}) AS newest WHERE ${isInRange(query)}`;
   return sql<SubmissionColumns>`
 WITH page AS (SELECT * FROM (${found}) AS found WHERE ${pageOf(filter.bounds)})
-SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
+SELECT task.*, (SELECT to_jsonb(batches) - 'payload' FROM batches WHERE is_batch AND id = page.id) AS batch
 FROM page, LATERAL (
   SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM tasks
   WHERE id = CASE WHEN is_batch

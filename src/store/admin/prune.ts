@@ -40,7 +40,7 @@ const NOTHING: Pruned = { tasks: 0, batches: 0, auditRows: 0 };
 const STEP_ROWS = 100;
 
 /**
- * Deletes the oldest batches, until they have `STEP_ROWS` items in total. A cascading foreign key deletes the items in
+ * Deletes the oldest batches, until they have `STEP_ROWS` items in total. A trigger deletes the items in
  * the same statement, so clients never see a partly deleted batch.
  */
 const deleteBatches = (before: Sql) => sql<{ size: number }>`

@@ -49,3 +49,7 @@ export function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
     return { version, name, up, down, checksum: sha256Hex(up.replaceAll(COMMENT_LINES, '')), compatibleFrom };
   });
 }
+
+/** Splits the text of a migration before each line `-- step: TITLE`, so that a slow migration can show its progress. */
+export const stepsOf = (migration: string): { title: string | undefined; text: string }[] =>
+  migration.split(/^(?=-- step: )/m).map((text) => ({ title: /^-- step: (.*)/.exec(text)?.[1], text }));

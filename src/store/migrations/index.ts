@@ -12,7 +12,7 @@ import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 import { assertWritesAllowed, SCHEMA } from '../session.ts';
 import { onlyRow, type Run, raw, sql } from '../sql.ts';
-import { type Migration, readMigrations } from './files.ts';
+import { type Migration, readMigrations, stepsOf } from './files.ts';
 import { checkOrigin, isReleased, migrationsAfter, UNRELEASED } from './origin.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
@@ -40,6 +40,8 @@ export interface MigrateOptions {
   readonly to?: number;
   /** Directory of the SQL files. Only tests override it. */
   readonly dir?: string;
+  /** Called before each step, with the share of the steps that are done. An empty database has no steps worth reporting. */
+  readonly onProgress?: ((fraction: number, step: string) => void) | undefined;
 }
 
 /** A row of `schema_migrations`. */
@@ -89,7 +91,7 @@ const TABLE = sql`CREATE TABLE IF NOT EXISTS schema_migrations (
 export async function migrate(
   target: string | DatabaseOptions,
   direction: MigrateDirection,
-  { to, dir }: MigrateOptions = {},
+  { to, dir, onProgress }: MigrateOptions = {},
 ): Promise<MigrateResult> {
   const migrations = readMigrations(dir);
   const latest = versionOf(migrations);
@@ -100,7 +102,7 @@ export async function migrate(
   }
   const database = typeof target === 'string' ? { connectionString: target } : target;
   const work = async (run: Run): Promise<MigrateResult> => {
-    if (direction !== 'status') await runMigrations(run, migrations, direction, to);
+    if (direction !== 'status') await runMigrations(run, migrations, direction, { to, onProgress });
     const applied = await readApplied(run);
     return {
       current: versionOf(applied),
@@ -116,7 +118,7 @@ async function runMigrations(
   run: Run,
   migrations: readonly Migration[],
   direction: 'up' | 'down',
-  to: number | undefined,
+  { to, onProgress }: MigrateOptions,
 ): Promise<void> {
   await run(sql`SET lock_timeout = ${raw(LOCK_WAIT_MS)}`);
   await run(sql`SELECT pg_advisory_lock(${advisoryLockKey('migration')})`);
@@ -138,7 +140,11 @@ async function runMigrations(
     migrationsAfter(applied[0], migrations).filter(({ version }) => version > after && version <= last);
   const steps =
     direction === 'up' ? between(current, to ?? versionOf(migrations)) : between(to ?? current - 1, current).reverse();
-  for (const migration of steps) await runOne(run, migration, direction);
+  for (const [done, migration] of steps.entries()) {
+    await runOne(run, migration, direction, (fraction, step) => {
+      if (current > 0) onProgress?.((done + fraction) / steps.length, step);
+    });
+  }
 }
 
 /**
@@ -158,7 +164,12 @@ export async function createSchema(run: Run): Promise<void> {
 }
 
 /** Runs one migration. If it cannot get a lock, pauses so that blocked queries can proceed, and tries again. */
-async function runOne(run: Run, migration: Migration, direction: 'up' | 'down'): Promise<void> {
+async function runOne(
+  run: Run,
+  migration: Migration,
+  direction: 'up' | 'down',
+  onProgress: (fraction: number, step: string) => void,
+): Promise<void> {
   const { version, name, checksum, compatibleFrom } = migration;
   const record = {
     up: sql`INSERT INTO schema_migrations (version, name, checksum, compatible_from)
@@ -168,7 +179,11 @@ async function runOne(run: Run, migration: Migration, direction: 'up' | 'down'):
   for (const endMs = performance.now() + LOCK_WAIT_MS; ; await sleep(TABLE_LOCK_RETRY_MS)) {
     try {
       await run(sql`BEGIN`);
-      await run(raw(migration[direction]));
+      const steps = stepsOf(migration[direction]);
+      for (const [done, { title, text }] of steps.entries()) {
+        onProgress(done / steps.length, title === undefined ? name : `${name}: ${title}`);
+        await run(raw(text));
+      }
       await run(record[direction]);
       await run(sql`COMMIT`);
       return;

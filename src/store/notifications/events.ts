@@ -2,7 +2,8 @@
  * Reads and prunes each owner's events, which a trigger on `tasks` writes.
  *
  * An event's ID is its number in the owner's stream and its time in microseconds. A restored database assigns the same
- * numbers again, but not the same times, so a read detects an ID from another history.
+ * numbers again, but not the same times, so a read detects an ID from another history. Items that complete together
+ * share a row, which has the number of its last event.
  */
 
 import type { EventSubject, EventType } from '../../api/events.ts';
@@ -34,16 +35,21 @@ export interface OwnerEvent {
 }
 
 const CHANNEL = 'zkraft_event';
-/** Maximum `storage_bytes` of the events of one read. Only events with metadata can reach this limit. */
+/** Maximum size of the metadata in the events of one read, beyond the first row. */
 const PAGE_BYTES_MAX = 256 * 1024;
+/** Maximum number of events in one row, as in the trigger. */
+const ROW_EVENTS_MAX = 128;
 /** Maximum numbers of owners, and of one owner's events, that a step examines. It deletes up to twice as many events. */
 const PRUNE_OWNERS_MAX = 100;
 const PRUNE_ROWS_MAX = 300;
 
-const ID = sql`seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
+const MICROSECONDS = sql`(extract(epoch FROM created_at) * 1000000)::bigint`;
 
 interface EventColumns {
-  id: string;
+  seq: string;
+  microseconds: string;
+  earlier_task_ids: string[] | null;
+  earlier_positions: number[] | null;
   subject: EventSubject;
   status: TerminalStatus;
   created_at: Date;
@@ -81,7 +87,7 @@ WITH RECURSIVE known (owner, number) AS (
           SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < ${before}
           ORDER BY created_at, seq LIMIT (SELECT ${raw(PRUNE_ROWS_MAX)})) AS oldest
         WHERE seq <= coalesce(delivered_seq, seq) ORDER BY seq DESC OFFSET 0) AS old
-      WHERE (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < ${before} LIMIT 1
+      WHERE (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq > old.seq ORDER BY seq LIMIT 1) < ${before} LIMIT 1
     ) AS newest, LATERAL (
       SELECT ctid FROM events WHERE owner = shuffled.owner AND seq <= newest.seq
       ORDER BY seq LIMIT (SELECT ${raw(PRUNE_ROWS_MAX)})) AS found
@@ -104,7 +110,7 @@ export class EventStore {
   /** Returns the position after the owner's newest event. */
   async head(owner: string): Promise<string> {
     const [row] = await this.#run(sql<{ id: string }>`
-      SELECT ${ID} FROM events WHERE owner = ${owner} ORDER BY seq DESC LIMIT 1`);
+      SELECT seq || '-' || ${MICROSECONDS} AS id FROM events WHERE owner = ${owner} ORDER BY seq DESC LIMIT 1`);
     return row?.id ?? STREAM_START;
   }
 
@@ -147,28 +153,40 @@ export const seqOf = (position: string): number => Number.parseInt(position, 10)
 
 /** Reads an owner's events in order, starting with number `fromSeq`. */
 export async function readEvents(run: Run, owner: string, fromSeq: number, limit: number): Promise<OwnerEvent[]> {
+  const size = sql`coalesce(cardinality(earlier_task_ids), 0) + 1`;
+  // The first row counts as empty, because it can begin before `fromSeq`.
   const rows = await run(sql<EventColumns>`
-    SELECT ${ID}, * FROM (
-      SELECT *, sum(storage_bytes) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes FROM events
-      WHERE owner = ${owner} AND seq >= ${fromSeq} ORDER BY seq LIMIT ${limit}) AS page
-    WHERE page_bytes <= ${raw(PAGE_BYTES_MAX)} ORDER BY seq`);
-  return rows.map(eventOf);
+    SELECT *, ${MICROSECONDS} AS microseconds FROM (
+      SELECT *, sum((${size}) * coalesce(octet_length(metadata::text), 0)) FILTER (WHERE seq - (${size}) >= ${fromSeq})
+        OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes
+      FROM events WHERE owner = ${owner} AND seq >= ${fromSeq} AND seq < ${fromSeq + limit + ROW_EVENTS_MAX}) AS page
+    WHERE coalesce(page_bytes, 0) <= ${raw(PAGE_BYTES_MAX)} ORDER BY seq`);
+  return rows.flatMap((row) => eventsOf(row, fromSeq)).slice(0, limit);
 }
 
 /** Returns whether a read of up to `limit` events may have ended before the newest event. */
 export const mayHaveMore = (page: readonly OwnerEvent[], limit: number): boolean =>
   page.length === limit || page.some(({ data }) => data.metadata !== undefined);
 
-const eventOf = (row: EventColumns): OwnerEvent => ({
-  id: row.id,
-  type: `${row.subject}.${row.status}`,
-  timestamp: row.created_at.toISOString(),
-  data: {
-    task_id: row.task_id,
-    status: row.status,
-    circuit_id: row.circuit_id,
-    ...(row.batch_id !== null && { batch_id: row.batch_id, position: row.position as number }),
-    ...(row.error_code !== null && { code: row.error_code }),
-    ...(row.metadata !== null && { metadata: row.metadata }),
-  },
-});
+/** Returns the events of a row, from number `fromSeq` on. */
+function eventsOf(row: EventColumns, fromSeq: number): OwnerEvent[] {
+  const taskIds = [...(row.earlier_task_ids ?? []), row.task_id];
+  const positions = [...(row.earlier_positions ?? []), row.position];
+  const firstSeq = Number(row.seq) - taskIds.length + 1;
+  const type: EventType = `${row.subject}.${row.status}`;
+  const timestamp = row.created_at.toISOString();
+  const events = taskIds.map((task_id, i) => ({
+    id: `${firstSeq + i}-${row.microseconds}`,
+    type,
+    timestamp,
+    data: {
+      task_id,
+      status: row.status,
+      circuit_id: row.circuit_id,
+      ...(row.batch_id !== null && { batch_id: row.batch_id, position: positions[i] as number }),
+      ...(row.error_code !== null && { code: row.error_code }),
+      ...(row.metadata !== null && { metadata: row.metadata }),
+    },
+  }));
+  return events.slice(Math.max(0, fromSeq - firstSeq));
+}

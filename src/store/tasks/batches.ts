@@ -109,6 +109,10 @@ const LOCK_RETRY_MS = 5;
 /** Maximum retries for recording a cancellation request on items that another transaction has locked. */
 const MARK_RETRIES_MAX = 100;
 
+/** Returns an item's value, or undefined if the item can inherit it from its batch. */
+const ownValue = (value: string | undefined, shared: string | undefined): string | undefined =>
+  value === shared ? undefined : value;
+
 /**
  * Encrypts a batch, and returns the statement that inserts it with its items. The trigger `tasks_inserted` then
  * notifies the leader, which has subscribed with `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
@@ -119,36 +123,42 @@ function insertion(id: string, batch: NewBatch, key: DataKey): Sql {
   for (const [rank, position] of order.entries()) ids[position] = itemId(id, rank);
   const inputs = items.map((item, position) => encryptInput(key, ids[position] as string, item));
   const itemIds = sql`${param(plainArray(ids))}::uuid[]`;
-  const ciphertexts = sql`${param(bytesArray(inputs.map(({ ciphertext }) => ciphertext)))}::bytea[]`;
+  const ciphertexts = sql`${bytesArray(inputs.map(({ ciphertext }) => ciphertext))}::bytea[]`;
   const remainders = sql`${bytesArray(inputs.map(({ remainder }) => remainder))}::bytea[]`;
+  const payloads = items.map(({ payload }) => JSON.stringify(payload));
+  const [sharedPayload] = payloads;
+  const sharedTrees = JSON.stringify(batch.trees);
+  const ownTrees = items.map(({ trees }) => ownValue(JSON.stringify(trees), sharedTrees));
   const itemArrays = {
     id: itemIds,
-    payload: sql`${textArray(items.map(({ payload }) => JSON.stringify(payload)))}::text[]`,
-    circuit: sql`${items.map(({ link }) => link?.circuit_id)}::text[]`,
-    digest: sql`${items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest))}::bytea[]`,
-    link: sql`${items.map(({ link }) => link && JSON.stringify(link))}::json[]`,
-    ciphertext: ciphertexts,
+    payload: sql`${textArray(payloads.map((payload) => ownValue(payload, sharedPayload)))}::text[]`,
+    circuit: sql`${textArray(items.map(({ link }) => link?.circuit_id))}::text[]`,
+    digest: sql`${bytesArray(items.map(({ circuitDigest }) => (circuitDigest ? fromHex(circuitDigest) : null)))}::bytea[]`,
+    link: sql`${textArray(items.map(({ link }) => link && JSON.stringify(link)))}::text[]`,
+    input_bytes: sql`${plainArray(inputs.map(({ ciphertext }) => ciphertext.length))}::int[]`,
     storage_bytes: sql`${plainArray(items.map((item) => taskRowBytes(item, batch)))}::int[]`,
-    trees: sql`${textArray(items.map(({ trees }) => JSON.stringify(trees)))}::text[]`,
+    trees: sql`${textArray(ownTrees)}::text[]`,
   };
   return sql`
 WITH batch AS (
   INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
-                       trees, from_version)
+                       trees, from_version, payload, group_key)
   VALUES (${id}, ${owner}, ${keyedContentHash(key, batch)}, ${fresh}, ${circuitId}, ${fromHex(batch.circuitDigest)},
-          ${priority}, ${requestId}, cardinality(${itemIds}), ${JSON.stringify(batch.trees)}, ${batch.fromVersion})
+          ${priority}, ${requestId}, cardinality(${itemIds}), ${sharedTrees}, ${batch.fromVersion}, ${sharedPayload},
+          ${groupKeyOf(key, batch)})
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
-  RETURNING *
+  RETURNING id, owner, circuit_id, circuit_digest, priority, request_id, size, trees
 ), items AS (
-  -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
-  INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, trees, link, input_bytes, storage_bytes, metadata, traceparent)
-  SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, content_hash, true,
-         coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
-         priority, request_id, ${groupKeyOf(key, batch)}::bytea, coalesce(given.trees::jsonb, batch.trees), given.link,
-         octet_length(given.ciphertext), given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb,
-         ${batch.traceparent}::text
+  -- Only whole batches are deduplicated, so the items are fresh and have no content hash.
+  INSERT INTO tasks (id, batch_id, position, payload, owner, fresh, circuit_id, circuit_digest, priority, trees, link,
+                     input_bytes, storage_bytes, metadata, traceparent)
+  SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, true, coalesce(given.circuit, circuit_id),
+         coalesce(given.digest, circuit_digest), priority, given.trees::jsonb, given.link::json,
+         given.input_bytes, given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb, ${batch.traceparent}::text
   FROM batch, ${unnest('given', itemArrays, 'number')}
+), held AS (
+  INSERT INTO task_trees SELECT batch.id, tree.id, min(tree.version)
+  FROM batch, jsonb_to_recordset(trees) AS tree (id uuid, version bigint) WHERE ${ownTrees.includes(undefined)} GROUP BY 1, 2
 ), inputs AS (
   INSERT INTO task_inputs (owner, task_id, ciphertext, remainder)
   SELECT owner, given.* FROM batch, ${unnest('given', { id: itemIds, ciphertext: ciphertexts, remainder: remainders })}
@@ -200,12 +210,13 @@ interface BatchColumns
  * assigned and failed items. Among the pending items, one that has been attempted says more about the wait.
  */
 const find = (id: string, owner: string | undefined) => sql<BatchColumns>`
-SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
+SELECT id, owner, status, circuit_id, circuit_digest, trees, request_id, created_at, cancel_requested_at, size, from_version,
+  ended_at, last_proof_at, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
   (SELECT sum(proving_ms) FROM tasks WHERE batch_id = batches.id AND batches.ended_at IS NOT NULL
    HAVING every(proving_ms IS NOT NULL)) AS proving_ms
 FROM batches
 CROSS JOIN LATERAL (
-  SELECT payload, metadata, traceparent FROM tasks
+  SELECT coalesce(payload, batches.payload) AS payload, metadata, traceparent FROM tasks
   WHERE batch_id = batches.id AND position = 0 AND resubmitted_from IS NULL LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
@@ -238,16 +249,29 @@ interface ItemColumns
   readonly position: number;
 }
 
-/** Reads up to `limit` items after the position `after`. The first unfinished item is the last row. */
-const results = (id: string, after: Sql, limit: number) => sql<ItemColumns & InputColumns>`
-SELECT id, owner, status, circuit_id, ${HEX_DIGEST_COLUMN}, payload, trees, batch_id, position,
-  proof, public_signals, link, error_code, error_message, failures, ${SMALL_INPUT_COLUMN}
+type SharedColumns = Pick<ItemColumns, 'circuit_id' | 'circuit_digest' | 'payload' | 'trees'>;
+/** An item whose `SharedColumns` are null where they are those of its batch. */
+type OwnColumns = Omit<ItemColumns, keyof SharedColumns | 'owner' | 'batch_id'> & {
+  readonly [Name in keyof SharedColumns]: SharedColumns[Name] | null;
+};
+
+/** Reads up to `limit` finished items after the position `after`, as far as the first unfinished one. */
+function results(id: Sql, after: Sql, limit: number) {
+  const last = sql`${after}::int + ${param(limit)}::int`;
+  const isInPage = sql`batch_id = ${id} AND position > ${after}`;
+  // OFFSET 0 keeps the condition on the status out of the subquery, so the planner must read the items in their order.
+  const firstUnfinished = sql`
+    SELECT position FROM (SELECT position, status FROM tasks WHERE ${isInPage} AND position <= ${last} ORDER BY position OFFSET 0) AS page
+    WHERE status IN ('pending', 'assigned', 'in_progress') LIMIT 1`;
+  return sql<OwnColumns & InputColumns>`
+SELECT id, status, payload, trees, position, proof, public_signals, link, error_code, error_message, failures,
+  CASE WHEN link IS NOT NULL THEN circuit_id END AS circuit_id,
+  CASE WHEN link IS NOT NULL THEN encode(circuit_digest, 'hex') END AS circuit_digest, ${SMALL_INPUT_COLUMN}
 FROM (
-  SELECT *, sum(coalesce(octet_length(public_signals), 0)) OVER so_far AS page_bytes,
-    min(position) FILTER (WHERE status IN ('pending', 'assigned', 'in_progress')) OVER so_far AS first_unfinished
-  FROM tasks WHERE batch_id = ${id} AND position > ${after} AND position <= ${after}::int + ${limit}::int AND ${IS_CURRENT_ITEM}
-  WINDOW so_far AS (ORDER BY position ROWS UNBOUNDED PRECEDING)) AS tasks
-WHERE page_bytes <= ${raw(PAGE_SIGNAL_BYTES_MAX)} AND position = coalesce(first_unfinished, position) ORDER BY position`;
+  SELECT *, sum(coalesce(octet_length(public_signals), 0)) OVER (ORDER BY position ROWS UNBOUNDED PRECEDING) AS page_bytes
+  FROM tasks WHERE ${isInPage} AND position < coalesce((${firstUnfinished}), ${last} + 1) AND ${IS_CURRENT_ITEM}) AS tasks
+WHERE page_bytes <= ${raw(PAGE_SIGNAL_BYTES_MAX)} ORDER BY position`;
+}
 
 type ProgressColumns = Pick<BatchColumns, 'owner' | 'status'> & { key: string; item_status: TaskStatus | null };
 
@@ -371,15 +395,28 @@ export class BatchStore {
     if (!isUuid(id)) return undefined;
     const { after = -1, limit } = query;
     const run = this.#database.runner('reading the results of a batch');
-    const [batch] = await run(sql<{ size: number }>`SELECT size FROM batches WHERE id = ${id} AND owner = ${owner}`);
+    const readBatch = () =>
+      run(sql<SharedColumns & { id: string; size: number }>`
+        SELECT id, size, circuit_id, ${HEX_DIGEST_COLUMN}, payload, trees FROM batches WHERE id = ${id} AND owner = ${owner}`);
+    const [batch] = await readBatch();
     if (!batch) return undefined;
     const { size } = batch;
     if (after >= size - 1) return { items: [], size };
-    const rows = await run(results(id, param(after), limit));
-    // An empty result means that the batch was deleted after its size was read.
-    if (rows.length === 0) return undefined;
-    const finished = rows.filter((row) => isTerminal(row.status));
-    return { items: await withInputs(this.#keyring, finished, (row) => ({ fault: faultOf(row), ...row })), size };
+    const rows = await run(results(param(id), param(after), limit));
+    const isDeleted = rows.length === 0 && (await readBatch()).length === 0;
+    if (isDeleted) return undefined;
+    const items = await withInputs(this.#keyring, rows, (row) =>
+      Object.assign(row, {
+        owner,
+        batch_id: batch.id,
+        circuit_id: row.circuit_id ?? batch.circuit_id,
+        circuit_digest: row.circuit_digest ?? batch.circuit_digest,
+        payload: row.payload ?? batch.payload,
+        trees: row.trees ?? batch.trees,
+        fault: faultOf(row),
+      }),
+    );
+    return { items, size };
   }
 
   /** Requests cancellation of all unfinished items. */

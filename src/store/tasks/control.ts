@@ -120,16 +120,18 @@ export class TaskControl {
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > LIST_MAX) {
       throw new ZkraftError('invalid_request', `limit is ${limit}; it must be 1 to ${LIST_MAX}`, { field: 'limit' });
     }
-    const wanted = { status: param(status), requestId: param(requestId), before: param(before?.created_at) };
-    // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the tasks by their request.
+    const wanted = { status: param(status), before: param(before?.created_at) };
+    const ofRequest = sql`request_id = ${param(requestId)}`;
+    // OFFSET 0 keeps the other conditions out of the subqueries, so the planner must read the tasks by their request.
     const source =
       requestId === undefined
         ? tasksOfPage({ owner, status, after: before, limit })
-        : sql`(SELECT * FROM tasks WHERE request_id = ${wanted.requestId} OFFSET 0) AS tasks`;
+        : sql`((SELECT * FROM tasks WHERE ${ofRequest} OFFSET 0) UNION ALL (
+            SELECT * FROM tasks WHERE request_id IS NULL
+              AND batch_id = ANY(ARRAY(SELECT id FROM batches WHERE group_key IS NOT NULL AND ${ofRequest})) OFFSET 0)) AS tasks`;
     const list = sql<TaskColumns>`
       SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN} FROM ${source}
       WHERE (${wanted.status}::text IS NULL OR status = ${wanted.status}) AND ${isOwnedBy(owner)}
-        AND (${wanted.requestId}::text IS NULL OR request_id = ${wanted.requestId})
         AND (${wanted.before}::timestamptz IS NULL OR (created_at, id) < (${wanted.before}, ${before?.id}::uuid))
       ORDER BY created_at DESC, id DESC LIMIT ${limit}`;
     const rows = await this.#database.query('listing tasks', list);
@@ -148,7 +150,7 @@ export class TaskControl {
     const events = await this.#database.query(
       operation,
       sql<EventColumns>`
-      SELECT task_id, log_index, kind, at, attempt, worker_id, code, message, request_id FROM task_events
+      SELECT task_id, log_index, kind, at, attempt, worker_id, code, message, request_id FROM task_history
       WHERE task_id = ${id} ORDER BY generation, log_index, kind LIMIT ${raw(EVENTS_MAX)}`,
     );
     return {

@@ -1,8 +1,8 @@
 /**
- * Builds the queries for pages of tasks and batches, in the order of their creation. Each reads one range of one index,
+ * Builds the queries for pages of tasks and batches, in the order of their creation. Each reads ranges of fixed indexes,
  * whatever the table statistics say. See "Lists" in docs/design/store.md.
  */
-import { param, type Sql, sql } from '../sql.ts';
+import { param, raw, type Sql, sql } from '../sql.ts';
 
 /** A position in a list that is ordered by creation time and ID. */
 export interface ListPosition {
@@ -21,7 +21,8 @@ export interface PageQuery {
 }
 
 /** A `PageQuery` as SQL. `follows` is the operator that holds between a later entry and an earlier one. */
-export type PageBounds = Readonly<Record<'time' | 'id' | 'limit' | 'follows' | 'direction', Sql>>;
+export type PageBounds = Readonly<Record<'time' | 'id' | 'limit' | 'follows' | 'direction', Sql>> &
+  Pick<PageQuery, 'isOldestFirst'>;
 
 export const pageBounds = ({ after, isOldestFirst, limit }: PageQuery): PageBounds => ({
   time: sql`${param(after?.created_at ?? (isOldestFirst ? '-infinity' : 'infinity'))}::timestamptz`,
@@ -30,6 +31,7 @@ export const pageBounds = ({ after, isOldestFirst, limit }: PageQuery): PageBoun
   limit: sql`(SELECT ${param(limit)}::int)`,
   follows: isOldestFirst ? sql`>` : sql`<`,
   direction: isOldestFirst ? sql`ASC` : sql`DESC`,
+  isOldestFirst,
 });
 
 /** Returns the end of a `WHERE` clause, for the rows of a page. `key` is the ID by which the list is ordered. */
@@ -44,6 +46,43 @@ export const pageWith = (column: Sql, value: Sql, { time, id, limit, follows, di
   ${value} ${follows}= ${column} AND (${column}, created_at, id) ${follows} (${value}, ${time}, ${id})
   ORDER BY ${column} ${direction}, created_at ${direction}, id ${direction} LIMIT ${limit}`;
 
+/** Builds an expression for `id` with other last 16 bits. Those are 0 in a batch's ID, and number the items in theirs. */
+const withLastBits = (id: Sql, digits: '0000' | 'ffff'): Sql =>
+  sql`overlay(${id}::text PLACING '${raw(digits)}' FROM 33)::uuid`;
+
+/**
+ * Returns a query for the rows of `tasks` that are the first of a page in either of two sets, in no order. `condition`
+ * can use the columns `owner` and `created_at`.
+ *
+ * The indexes of those columns have only the tasks with a `request_id` of their own. The other tasks are items, which
+ * are found through their batches. A lateral join keeps the order of the batches, and stops at the limit.
+ */
+export function tasksByTime(bounds: PageBounds, condition: Sql): Sql {
+  const { time, id, limit, follows, direction, isOldestFirst } = bounds;
+  const last = withLastBits(sql`batch.id`, 'ffff');
+  const start = sql`CASE WHEN batch.created_at = ${time} THEN ${id} END`;
+  const range = isOldestFirst
+    ? sql`id > greatest(batch.id, ${start}) AND id <= ${last}`
+    : sql`id > batch.id AND id < least(${last}, ${start})`;
+  return sql`
+    (SELECT * FROM tasks WHERE request_id IS NOT NULL AND ${condition} AND ${pageOf(bounds)})
+    UNION ALL (
+      SELECT items.* FROM (
+        SELECT id, created_at FROM batches
+        WHERE group_key IS NOT NULL AND ${condition} AND (created_at, id) ${follows}= (${time}, ${withLastBits(id, '0000')})
+        ORDER BY created_at ${direction}, id ${direction} LIMIT (SELECT NULL::int)
+      ) AS batch, LATERAL (
+        SELECT * FROM tasks WHERE ${range} AND request_id IS NULL ORDER BY id ${direction} LIMIT ${limit}
+      ) AS items LIMIT ${limit})`;
+}
+
+/** The owners of batches. The recursion skips from each owner in an index to the next. */
+const BATCH_OWNERS = sql`(
+  WITH RECURSIVE known (owner) AS (
+    SELECT min(owner) FROM batches
+    UNION ALL SELECT (SELECT min(owner) FROM batches WHERE owner > known.owner) FROM known WHERE known.owner IS NOT NULL)
+  SELECT owner FROM known) AS owners`;
+
 export interface TaskPage extends PageQuery {
   readonly owner?: string | undefined;
   readonly status?: string | undefined;
@@ -52,13 +91,13 @@ export interface TaskPage extends PageQuery {
 /** Returns a relation named `tasks` that contains at least the tasks of the page, in no order. */
 export function tasksOfPage(page: TaskPage): Sql {
   const { owner, status } = page;
-  if (owner === undefined && status === undefined) return sql`tasks`;
   const bounds = pageBounds(page);
-  const first = (column: Sql, value: unknown, condition = sql`true`): Sql =>
-    sql`(SELECT * FROM tasks WHERE ${condition} AND ${pageWith(column, param(value), bounds)})`;
-  if (status === undefined) return sql`${first(sql`owner`, owner)} AS tasks`;
-  if (owner === undefined) return sql`${first(sql`status COLLATE "C"`, status)} AS tasks`;
-  const items = first(sql`status`, status, sql`owner = ${owner} AND is_item`);
-  const singleTasks = first(sql`status`, status, sql`owner = ${owner} AND NOT is_item`);
-  return sql`(${items} UNION ALL ${singleTasks}) AS tasks`;
+  if (status === undefined)
+    return sql`(${tasksByTime(bounds, owner === undefined ? sql`true` : sql`owner = ${param(owner)}`)}) AS tasks`;
+  const first = (condition: Sql, column = sql`status`): Sql =>
+    sql`(SELECT * FROM tasks WHERE ${condition} AND ${pageWith(column, param(status), bounds)})`;
+  if (owner !== undefined)
+    return sql`(${first(sql`owner = ${owner} AND is_item`)} UNION ALL ${first(sql`owner = ${owner} AND NOT is_item`)}) AS tasks`;
+  const items = sql`SELECT items.* FROM ${BATCH_OWNERS}, LATERAL ${first(sql`owner = owners.owner AND is_item`)} AS items`;
+  return sql`(${items} UNION ALL ${first(sql`NOT is_item`, sql`status COLLATE "C"`)}) AS tasks`;
 }

@@ -1,5 +1,5 @@
 /** The records of the table `tasks`. A task is its columns under their own names, with a few fields derived from them. */
-import { isTerminal, type TaskStatus, toHex, traceIdOf } from '../../common/index.ts';
+import { isTerminal, type TaskStatus, traceIdOf } from '../../common/index.ts';
 import type { TransitionLink } from '../../prover/internal.ts';
 import {
   type FailureHistory,
@@ -9,12 +9,23 @@ import {
   type Timings,
   timingsOf,
 } from '../../tasks/index.ts';
-import { sql } from '../sql.ts';
+import { raw, type Sql, sql } from '../sql.ts';
 import type { Metadata, TreeReference } from './submission-types.ts';
 
-const COMMON_COLUMNS = sql`id, owner, circuit_id, payload, priority, attempt, request_id, created_at, batch_id, position,
-  failures, traceparent`;
-interface CommonColumns {
+type Inheritable = 'payload' | 'group_key' | 'trees' | 'request_id';
+
+/** Returns an expression on `tasks` for a value that an item leaves to its batch. See "Items" in docs/design/store.md. */
+export const inherited = (name: Inheritable): Sql =>
+  raw(`coalesce(tasks.${name}, (SELECT ${name} FROM batches WHERE batches.id = tasks.batch_id))`);
+export const inheritedColumn = (name: Inheritable): Sql => sql`${inherited(name)} AS ${raw(name)}`;
+
+export const HEX_DIGEST_COLUMN = sql`encode(circuit_digest, 'hex') AS circuit_digest`;
+
+export const SUMMARY_COLUMNS = sql`id, owner, circuit_id, priority, attempt, created_at, batch_id, position, failures,
+  ${inheritedColumn('payload')}, ${inheritedColumn('request_id')}, ${inheritedColumn('trees')}, ${HEX_DIGEST_COLUMN},
+  traceparent, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at,
+  cancel_requested_by, resubmitted_from, metadata`;
+export interface SummaryColumns {
   readonly id: string;
   readonly owner: string;
   readonly circuit_id: string;
@@ -28,13 +39,6 @@ interface CommonColumns {
   readonly position: number | null;
   readonly failures: FailureHistory | null;
   readonly traceparent: string | null;
-}
-
-export const HEX_DIGEST_COLUMN = sql`encode(circuit_digest, 'hex') AS circuit_digest`;
-
-export const SUMMARY_COLUMNS = sql`${COMMON_COLUMNS}, ${HEX_DIGEST_COLUMN}, trees, status, worker_id, error_code,
-  error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
-export interface SummaryColumns extends CommonColumns {
   /** In hexadecimal. */
   readonly circuit_digest: string;
   readonly trees: readonly TreeReference[] | null;
@@ -104,61 +108,10 @@ export const taskRowOf = (row: TaskColumns): TaskRow => ({
   ...row,
 });
 
-/**
- * The fields that the scheduler needs to lease a task. The input is read later, when the task is sent to a worker.
- */
-export interface ReadyTask {
-  readonly id: string;
-  readonly owner: string;
-  readonly circuitId: string;
-  readonly circuitDigest: string;
-  readonly payload: TaskPayload;
-  /** Keyed hash of the owner, circuit and group, in hexadecimal. Tasks with equal keys can share proving work. */
-  readonly groupKey: string;
-  /** Whether the owner had dedicated workers in the snapshot from which the task was read. */
-  readonly isDedicated?: boolean;
-  /** Size of the encrypted input. */
-  readonly inputBytes: number;
-  readonly failures?: FailureHistory | undefined;
-  readonly priority: number;
-  readonly attempt: number;
-  readonly requestId: string;
-  readonly traceId?: string;
-  readonly createdAt: Date;
-  /** The task's batch and zero-based position within that batch. Absent for a task outside a batch. */
-  readonly batchItem?: { readonly batchId: string; readonly position: number };
-}
-
-export const READY_COLUMNS = sql`${COMMON_COLUMNS}, circuit_digest, group_key, input_bytes`;
-export interface ReadyColumns extends CommonColumns {
-  readonly circuit_digest: Buffer;
-  readonly group_key: Buffer;
-  readonly input_bytes: number;
-  readonly is_dedicated: boolean;
-}
-
-export function traceOf({ traceparent }: Pick<CommonColumns, 'traceparent'>): Pick<ReadyTask, 'traceId'> | undefined {
+export function traceOf({ traceparent }: Pick<SummaryColumns, 'traceparent'>): { traceId: string } | undefined {
   const traceId = traceIdOf(traceparent);
   return traceId === undefined ? undefined : { traceId };
 }
-
-export const readyTaskOf = (row: ReadyColumns): ReadyTask => ({
-  id: row.id,
-  owner: row.owner,
-  circuitId: row.circuit_id,
-  circuitDigest: toHex(row.circuit_digest),
-  payload: row.payload,
-  groupKey: toHex(row.group_key),
-  inputBytes: row.input_bytes,
-  priority: row.priority,
-  attempt: row.attempt,
-  requestId: row.request_id,
-  createdAt: row.created_at,
-  ...traceOf(row),
-  ...(row.batch_id !== null && { batchItem: { batchId: row.batch_id, position: row.position as number } }),
-  ...(row.is_dedicated && { isDedicated: true }),
-  ...(row.failures !== null && { failures: row.failures }),
-});
 
 /** An entry in a task's event history. `logIndex` is the index of the Raft log entry that produced the event. */
 export interface TaskEvent {

@@ -7,7 +7,7 @@
  * is not older than the change. Once a new leader has written, a deposed leader finds a different cursor, cluster ID or
  * generation, and changes nothing.
  */
-import { fromHex, type Logger, type TaskStatus, toHex, ZkraftError } from '../../common/index.ts';
+import { type Logger, type TaskStatus, toHex, ZkraftError } from '../../common/index.ts';
 import { type FailureHistory, failureRuleOf, type StagesMs } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
@@ -22,31 +22,10 @@ import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
 import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { TaskInputs } from './inputs.ts';
-import { READY_COLUMNS, type ReadyColumns, type ReadyTask, readyTaskOf, type TaskEvent, traceOf } from './rows.ts';
+import { type ReadyFilter, type ReadyKey, type ReadyTask, readyTasksOf, selectReady } from './ready.ts';
+import { inheritedColumn, type TaskEvent, traceOf } from './rows.ts';
 import { TRACED_JSON, type TracedJson, type TracedTask, tracedTaskOf } from './traced.ts';
-import { HAS_LEADER, HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
-
-/** A position in a priority level: the ready tasks of one owner and priority, ordered by `created_at` and then `id`. */
-export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
-
-/**
- * Returns the `after` argument that makes `readyTasks` read all priority levels of an owner from the start. The list
- * has one position for each level, highest priority first.
- */
-export const readyFromStart = (owner: string): readonly ReadyKey[] =>
-  [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map((priority) => ({
-    owner,
-    priority,
-    createdAt: new Date(0),
-    id: '00000000-0000-0000-0000-000000000000',
-  }));
-
-export interface ReadyFilter {
-  readonly nowMs?: number;
-  readonly except?: readonly string[];
-  readonly exceptCircuits?: readonly string[];
-  readonly exceptUnconfirmed?: boolean;
-}
+import { HAS_LEADER } from './waiting-reasons.ts';
 
 /** The pending tasks of one owner and circuit version. */
 export interface PendingCount {
@@ -98,8 +77,10 @@ export interface TaskProjection {
    * is pending or cancelled.
    */
   readonly workerId: string | null;
-  /** Index of the Raft log entry that granted the lease. Stored as null unless the task is assigned or in progress. */
+  /** Index of the Raft log entry that granted the live lease, or the lease that completed the task. */
   readonly leaseEpoch: number | null;
+  /** Time of that entry. With it, the row stands for that lease's events `assigned` and `completed` in the task's history. */
+  readonly assignedAtMs?: number | null;
   /** End of the retry backoff, in Unix milliseconds on the leader's clock. */
   readonly notBeforeMs: number | null;
   readonly startedAtMs: number | null;
@@ -144,41 +125,6 @@ export const PROJECTION_CONNECTION = 'zkraft projection';
 export const PROJECTION_ROWS_MAX = 2_000;
 const PAGE_ROWS_MAX = 10_000;
 
-/**
- * Reads ready tasks. For each owner and priority, the scan of `tasks_ready_idx` starts at a position given by the
- * caller, which avoids rescanning the index entries of tasks that have left the queue. Retry backoff is always under
- * two minutes, so a `not_before` more than two minutes ahead must come from a leader whose clock was ahead. Such a task
- * is treated as ready.
- *
- * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
- * requested order, and the connection disables sorting. The owner is compared with `= ANY`, because a plain `=` would
- * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
- * `is_dedicated` depends on the priority level instead of the row, so that PostgreSQL reads `owners` once for each level.
- * Hundreds of IDs can be excluded, and PostgreSQL 14 hashes them only in a subquery.
- */
-function ready(after: readonly ReadyKey[], limit: number, filter: ReadyFilter) {
-  const { nowMs = Date.now(), except = [], exceptCircuits = [], exceptUnconfirmed = false } = filter;
-  const now = param(new Date(nowMs));
-  const levels = unnest('level', {
-    priority: sql`${plainArray(after.map(({ priority }) => priority))}::smallint[]`,
-    created_at: sql`${after.map(({ createdAt }) => createdAt)}::timestamptz[]`,
-    id: sql`${plainArray(after.map(({ id }) => id))}::uuid[]`,
-    owner: sql`${after.map(({ owner }) => owner)}::text[]`,
-  });
-  return sql<ReadyColumns>`
-SELECT ready.* FROM ${levels}
-CROSS JOIN LATERAL (
-  SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers(sql`level.owner`)} AS is_dedicated FROM tasks
-  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id NOT IN (SELECT unnest(${plainArray(except)}::uuid[]))
-    AND circuit_digest <> ALL(${bytesArray(exceptCircuits.map(fromHex))}::bytea[])
-    AND (not_before IS NULL OR not_before <= ${now} OR not_before > ${now} + interval '2 minutes')
-    AND (${exceptUnconfirmed}::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE
-    AND tasks.owner COLLATE "C" = ANY(ARRAY[level.owner]) AND tasks.priority = level.priority
-    AND (tasks.created_at, tasks.id) > (level.created_at, level.id)
-  ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT ${limit}
-) AS ready`;
-}
-
 /** Returns the owners of pending tasks, and then the owners that have a weight. */
 const READY_OWNERS = sql<{ owner: string; weight: number | null }>`
 SELECT owner, NULL::int AS weight FROM task_counts GROUP BY owner HAVING sum(pending) > 0
@@ -186,16 +132,19 @@ UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
 
 const PENDING_AGE_MS_MAX = raw(5_000);
 type PendingColumns = { owner: string; circuit_digest: Buffer; is_dedicated: boolean; tasks: string; age_ms: string };
-/** Reads the counts, and takes the ages from the newest pending tasks. A count that those do not reach has older tasks. */
+/** Reads the counts, and takes the ages from some recent pending tasks. A count that those do not reach has older tasks. */
 const COUNT_PENDING = sql<PendingColumns>`
+WITH counts AS (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0)
 SELECT owner, circuit_digest, counts.tasks, owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
   CASE WHEN recent.tasks = counts.tasks THEN extract(epoch FROM now() - oldest) * 1000 ELSE ${PENDING_AGE_MS_MAX} END AS age_ms
-FROM (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0) AS counts
-LEFT JOIN (
+FROM counts LEFT JOIN (
   SELECT owner, circuit_digest, count(*) AS tasks, min(created_at) AS oldest FROM (
-    SELECT owner, circuit_digest, created_at FROM tasks
-    WHERE status COLLATE "C" = 'pending' AND created_at > now() - interval '${PENDING_AGE_MS_MAX} ms'
-    ORDER BY created_at DESC, id DESC LIMIT 1000) AS newest
+    SELECT found.* FROM (SELECT DISTINCT owner FROM counts) AS waiting, unnest('{f,t}'::boolean[]) AS of_items, LATERAL (
+      SELECT owner, circuit_digest, created_at FROM tasks
+      WHERE owner = waiting.owner AND is_item = of_items AND status <= 'pending'
+        AND (status, created_at) > ('pending', now() - interval '${PENDING_AGE_MS_MAX} ms')
+      ORDER BY status DESC, created_at DESC LIMIT (SELECT 1000)) AS found
+    LIMIT 1000) AS newest
   GROUP BY 1, 2) AS recent USING (owner, circuit_digest)`;
 
 /** The predicate of `tasks_cancel_requested_idx`. */
@@ -210,7 +159,7 @@ WITH RECURSIVE asking (name) AS (
   FROM asking WHERE name IS NOT NULL
 )
 SELECT requests.* FROM asking CROSS JOIN LATERAL (
-  SELECT id, owner, request_id, traceparent, attempt, cancel_requested_by, cancel_request_id FROM tasks
+  SELECT id, owner, ${inheritedColumn('request_id')}, traceparent, attempt, cancel_requested_by, cancel_request_id FROM tasks
   WHERE ${IS_CANCELLING} AND owner COLLATE "C" = ANY(ARRAY[name])
     AND id > coalesce(${JSON.stringify(afterIds)}::jsonb ->> name, '00000000-0000-0000-0000-000000000000')::uuid
   ORDER BY owner COLLATE "C", id LIMIT ${limit}
@@ -241,7 +190,7 @@ WHERE application_name = ${PROJECTION_CONNECTION} AND pid <> pg_backend_pid()
  * - `moved` advances the cursor by compare-and-set. If that fails, the other parts write nothing.
  * - `decided` holds the new rows, and `written` stores those that pass their task's fence.
  * - `statistics` and `counted` add the written outcomes to the statistics and to the owners' usage.
- * - `recorded` appends to the tasks' histories.
+ * - `recorded` stores the events of the tasks' histories that their rows do not stand for.
  *
  * With `isTraced`, the statement returns the sampled tasks that it has finished.
  */
@@ -260,8 +209,9 @@ WITH moved AS (
 ), written AS (
   UPDATE tasks SET
     status = decided.status, attempt = decided.attempt, worker_id = decided.worker_id,
-    lease_epoch = CASE WHEN decided.status IN ('assigned', 'in_progress') THEN decided.lease_epoch END,
-    not_before = decided.not_before, started_at = decided.started_at,
+    lease_epoch = CASE WHEN decided.status IN ('assigned', 'in_progress') OR decided.assigned_at IS NOT NULL
+      THEN decided.lease_epoch END,
+    assigned_at = decided.assigned_at, not_before = decided.not_before, started_at = decided.started_at,
     completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
     error_code = decided.error_code, error_message = decided.error_message,
     failures = coalesce(decided.failures::jsonb, tasks.failures),
@@ -368,9 +318,9 @@ export class PgSchedulingStore {
    */
   async readyTasks(after: readonly ReadyKey[], limit: number, filter: ReadyFilter = {}): Promise<readonly ReadyTask[]> {
     checkLimit(limit);
-    const rows = await this.#queue.query('reading ready tasks', ready(after, limit, filter));
+    const rows = await this.#queue.query('reading ready tasks', selectReady(after, limit, filter), 'ready');
     // The rows of each priority arrive in queue order, which the stable sort preserves.
-    return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
+    return readyTasksOf(rows).sort((a, b) => b.priority - a.priority);
   }
 
   /** Finds the owners with pending tasks. The cost grows with the number of those owners, not with their backlogs. */
@@ -394,7 +344,7 @@ export class PgSchedulingStore {
     checkLimit(limit);
     const after = param(afterId);
     const leased = sql<LeasedColumns>`
-      SELECT id, attempt, request_id, traceparent FROM tasks
+      SELECT id, attempt, ${inheritedColumn('request_id')}, traceparent FROM tasks
       WHERE status IN ('assigned', 'in_progress') AND (${after}::uuid IS NULL OR id > ${after}) ORDER BY id LIMIT ${limit}`;
     const rows = await this.#database.query('reading leased tasks', leased);
     return rows.map((row) => ({ id: row.id, attempt: row.attempt, requestId: row.request_id, ...traceOf(row) }));
@@ -508,7 +458,7 @@ export class PgSchedulingStore {
    * `zkraft_end_inputs` in src/store/migrations/sql/0001_initial_schema.up.sql.
    *
    * The leader never calls a gateway. Instead, the statement fires the trigger `tasks_done`, which runs
-   * `zkraft_finish_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql.
+   * `zkraft_finish_tasks` in src/store/migrations/sql/0011_compact_items.up.sql.
    * After the commit, the gateways receive that function's notifications:
    *
    * - `zkraft_task_done` ends long polls, through `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts.
@@ -662,6 +612,7 @@ const changesOf = (rows: readonly TaskProjection[]): Sql =>
     attempt: sql`${plainArray(rows.map((row) => row.attempt))}::int[]`,
     worker_id: sql`${textArray(rows.map((row) => row.workerId))}::text[]`,
     lease_epoch: sql`${plainArray(rows.map((row) => row.leaseEpoch))}::bigint[]`,
+    assigned_at: sql`${timeArray(rows.map((row) => row.assignedAtMs))}::timestamptz[]`,
     not_before: sql`${timeArray(rows.map((row) => row.notBeforeMs))}::timestamptz[]`,
     started_at: sql`${timeArray(rows.map((row) => row.startedAtMs))}::timestamptz[]`,
     completed_at: sql`${timeArray(rows.map((row) => row.completedAtMs))}::timestamptz[]`,

@@ -6,7 +6,15 @@
  */
 import { fromHex } from '../../common/index.ts';
 import { joinSql, onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
-import { FIRST_ID, type ListPosition, type PageBounds, type PageQuery, pageBounds, pageOf } from './lists.ts';
+import {
+  FIRST_ID,
+  type ListPosition,
+  type PageBounds,
+  type PageQuery,
+  pageBounds,
+  pageOf,
+  tasksByTime,
+} from './lists.ts';
 import type { Metadata } from './submission-types.ts';
 
 /** The filters of both lists. An entry must match all of them. */
@@ -56,14 +64,14 @@ function hasVersion(prefix: string): Sql {
 export const isInRange = ({ createdAfter, createdBefore }: ListQuery): Sql =>
   sql`created_at >= ${createdAfter ?? '-infinity'} AND created_at < ${createdBefore ?? 'infinity'}`;
 
-/** Returns a condition on a row of `tasks` or `batches`. `metadataColumn` is an expression for the row's metadata. */
-export function matches(owner: string, query: ListQuery, metadataColumn = sql`metadata`): Sql {
+/** Returns a condition on a row of `tasks` or `batches`. `columns` has expressions for values that the row lacks. */
+export function matches(owner: string, query: ListQuery, columns: { metadata?: Sql; trees?: Sql } = {}): Sql {
   const { circuitId, versionPrefix, treeId, metadata } = query;
   const conditions = [sql`owner = ${owner}`, isInRange(query)];
   if (circuitId) conditions.push(sql`circuit_id = ${circuitId}`);
   if (versionPrefix) conditions.push(hasVersion(versionPrefix));
-  if (treeId) conditions.push(sql`trees @> ${JSON.stringify([{ id: treeId }])}`);
-  if (metadata) conditions.push(sql`${metadataColumn} @> ${JSON.stringify(metadata)}`);
+  if (treeId) conditions.push(sql`${columns.trees ?? sql`trees`} @> ${JSON.stringify([{ id: treeId }])}`);
+  if (metadata) conditions.push(sql`${columns.metadata ?? sql`metadata`} @> ${JSON.stringify(metadata)}`);
   return joinSql(conditions, ' AND ');
 }
 
@@ -127,15 +135,21 @@ const usesVersionIndex = ({ name }: List<unknown>, { circuitId, versionPrefix }:
  * tree has too many tasks. It is also undefined for a deleted tree, whose rows are removed from that table.
  */
 async function allOfTree(run: Run, { name, owner }: List<unknown>, treeId: string): Promise<string[] | undefined> {
-  const id = name === 'tasks' ? sql`task_id` : sql`(SELECT ${SUBMISSION_ID} FROM tasks WHERE tasks.id = task_id)`;
+  // A row of `task_trees` belongs to a task, or to a batch whose items inherit its trees.
+  const ids =
+    name === 'tasks'
+      ? sql`task_ids || ARRAY(SELECT id FROM tasks WHERE batch_id = ANY(task_ids) LIMIT (SELECT ${raw(SEARCH_ROWS_MAX + 1)}))`
+      : sql`ARRAY(SELECT DISTINCT coalesce((SELECT ${SUBMISSION_ID} FROM tasks WHERE id = holder), holder) FROM unnest(task_ids) AS holder)`;
   // The order selects `task_trees_tree_idx`.
   const [tree] = await run(sql<{ ids: string[] }>`
-    SELECT ARRAY(SELECT DISTINCT ${id} FROM unnest(task_ids) AS task_id)::text[] AS ids FROM (
-      SELECT ARRAY(
-        SELECT task_id FROM task_trees WHERE tree_id = trees.id
-        ORDER BY retained_version LIMIT (SELECT ${raw(SEARCH_ROWS_MAX + 1)})) AS task_ids
-      FROM trees WHERE id = ${treeId} AND owner = ${owner} AND deleted_at IS NULL OFFSET 0) AS tree
-    WHERE cardinality(task_ids) <= ${raw(SEARCH_ROWS_MAX)}`);
+    SELECT ids::text[] FROM (
+      SELECT ${ids} AS ids FROM (
+        SELECT ARRAY(
+          SELECT task_id FROM task_trees WHERE tree_id = trees.id
+          ORDER BY retained_version LIMIT (SELECT ${raw(SEARCH_ROWS_MAX + 1)})) AS task_ids
+        FROM trees WHERE id = ${treeId} AND owner = ${owner} AND deleted_at IS NULL OFFSET 0) AS tree
+      WHERE cardinality(task_ids) <= ${raw(SEARCH_ROWS_MAX)} OFFSET 0) AS found
+    WHERE cardinality(ids) <= ${raw(SEARCH_ROWS_MAX)}`);
   return tree?.ids;
 }
 
@@ -176,7 +190,7 @@ function withPair({ name, owner }: List<unknown>, [key, value]: [string, string]
  * created at the same time. For the list of tasks, it therefore gives times, and the candidates are the tasks of those.
  */
 function withCircuit({ name, owner }: List<unknown>, { circuitId, versionPrefix }: ListQuery, bounds: PageBounds): Sql {
-  const { time, id, limit, follows, direction } = bounds;
+  const { time, limit, follows, direction } = bounds;
   const ofOwner = sql`FROM tasks WHERE ${IS_INDEXED} AND owner COLLATE "C" = ${param(owner)}`;
   const ofCircuit = circuitId === undefined ? ofOwner : sql`${ofOwner} AND circuit_id = ${param(circuitId)}`;
   const key = circuitId === undefined ? sql`(circuit_id, circuit_digest)` : sql`circuit_digest`;
@@ -201,7 +215,7 @@ function withCircuit({ name, owner }: List<unknown>, { circuitId, versionPrefix 
   // A lateral join keeps the order of the array, and stops at the limit. A sort would read the tasks of all times.
   return sql`
     SELECT found.* FROM unnest(ARRAY(SELECT DISTINCT created_at FROM (${times}) AS times ${firstTimes})) AS at, LATERAL (
-      SELECT id, created_at FROM tasks WHERE owner = ${owner} AND created_at = at AND (at <> ${time} OR id ${follows} ${id})
+      SELECT id, created_at FROM (${tasksByTime(bounds, sql`owner = ${param(owner)} AND created_at = at`)}) AS tasks
       ORDER BY id ${direction} LIMIT ${limit}) AS found
     LIMIT ${limit}`;
 }

@@ -15,7 +15,16 @@ import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
 import { LAST_ID } from './lists.ts';
-import { HEX_DIGEST_COLUMN, IS_REPLACED, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
+import {
+  HEX_DIGEST_COLUMN,
+  IS_REPLACED,
+  inherited,
+  inheritedColumn,
+  TASK_COLUMNS,
+  type TaskColumns,
+  type TaskRow,
+  taskRowOf,
+} from './rows.ts';
 
 export interface ResubmitOptions {
   /** ID of the caller's API key, for the audit log. */
@@ -109,7 +118,9 @@ SELECT found.* FROM unnest(${ids}::uuid[]) WITH ORDINALITY AS given (id, number)
   LATERAL (SELECT ${columns} FROM tasks WHERE id = given.id OFFSET 0) AS found
 ORDER BY number`;
 
-const INPUT_COLUMNS = sql<InputColumns & Pick<TaskColumns, 'payload'>>`id, payload, ${INPUT_COLUMN}`;
+const INPUT_COLUMNS = sql<
+  InputColumns & Pick<TaskColumns, 'payload'>
+>`id, ${inheritedColumn('payload')}, ${INPUT_COLUMN}`;
 const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, ${HEX_DIGEST_COLUMN}, input_bytes,
   ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
 interface CandidateColumns extends Pick<TaskColumns, 'id' | 'owner' | 'batch_id' | 'circuit_digest'> {
@@ -139,7 +150,7 @@ SELECT id, created_at, completed_at >= ${filter.failedSince} AND owner = coalesc
 FROM (
   SELECT * FROM tasks
   WHERE (status COLLATE "C", created_at, id) > ('failed', ${after.created_at}::timestamptz, ${after.id}::uuid)
-    AND status COLLATE "C" <= 'failed'
+    AND status COLLATE "C" = ANY('{failed}')
   ORDER BY status COLLATE "C", created_at, id LIMIT (SELECT ${raw(STEP_ROWS_MAX)})) AS tasks
 WHERE created_at <= ${filter.createdUntil} ORDER BY created_at, id`;
 
@@ -161,12 +172,13 @@ WITH given AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
                      priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata,
                      traceparent)
-  SELECT new_id, owner, content_hash, fresh OR ${fresh}, circuit_id, circuit_digest, payload, group_key, trees,
+  SELECT new_id, owner, content_hash, fresh OR ${fresh}, circuit_id, circuit_digest,
+         ${inherited('payload')}, ${inherited('group_key')}, ${inherited('trees')},
          priority, ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
          ${options.traceparent}::text
   FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
   WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}
-    -- Wait for a concurrent deletion of the batch, which would otherwise cause a foreign key violation.
+    -- Wait for a concurrent deletion of the batch, which would otherwise leave the successor behind.
     AND (batch_id IS NULL OR (
       SELECT NOT ${skipsCancelledBatch} OR batches.cancel_requested_at IS NULL
       FROM batches WHERE batches.id = tasks.batch_id FOR KEY SHARE))

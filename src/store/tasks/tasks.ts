@@ -33,6 +33,7 @@ import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher
 import { type PageQuery, pageBounds, tasksOfPage } from './lists.ts';
 import {
   IS_CURRENT_ITEM,
+  inherited,
   SUCCESSORS_COLUMN,
   SUMMARY_COLUMNS,
   TASK_COLUMNS,
@@ -93,7 +94,7 @@ WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('fai
 function listTasks(owner: string, query: TaskListQuery, ids: readonly string[] | undefined, bytesMax: number) {
   const { status, batchId, after, withReplaced, withResults } = query;
   const { time, id, limit, follows, direction } = pageBounds(query);
-  const conditions = [matches(owner, query)];
+  const conditions = [matches(owner, query, { trees: inherited('trees') })];
   if (status !== undefined) conditions.push(sql`status = ${status}`);
   // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
   let source: Sql;

@@ -1,15 +1,15 @@
 /**
  * Lets callers wait for tasks or batches to finish, using one shared LISTEN connection.
  *
- * Each notification carries a task or batch ID. Notifications can be lost, so one periodic query also checks all
+ * Each notification carries IDs of tasks and batches. Notifications can be lost, so one periodic query also checks all
  * awaited IDs.
  */
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Listener } from '../listener.ts';
 
 /**
- * Carries the ID of each finished task, and that of its batch. The sender is
- * `zkraft_finish_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql, whose trigger fires when the leader calls
+ * Carries the IDs of finished tasks and of their batches, separated by commas. The sender is
+ * `zkraft_finish_tasks` in src/store/migrations/sql/0011_compact_items.up.sql, whose trigger fires when the leader calls
  * `PgSchedulingStore.project` in src/store/tasks/scheduling.ts.
  */
 const DONE_CHANNEL = 'zkraft_task_done';
@@ -82,7 +82,7 @@ export class TerminalWaiters {
   #register(taskId: string) {
     if (this.#closed) throw new ZkraftError('shutting_down', 'the database client is closed');
     this.#unsubscribe ??= this.#options.listener.subscribe(DONE_CHANNEL, {
-      notified: (id) => this.#wake(id),
+      notified: (ids) => this.#wake(ids.split(',')),
       resync: () => void this.#poll(),
     });
     let wakeNow = (): void => {};
@@ -122,9 +122,9 @@ export class TerminalWaiters {
     };
   }
 
-  /** Handles a notification on `DONE_CHANNEL`: resumes each `wait` for this ID, which calls its `read` again. */
-  #wake(taskId: string): void {
-    for (const waiter of this.#byTask.get(taskId) ?? []) waiter.wake();
+  /** Resumes each `wait` for one of these IDs, which calls its `read` again. */
+  #wake(ids: readonly string[]): void {
+    for (const id of ids) for (const waiter of this.#byTask.get(id) ?? []) waiter.wake();
   }
 
   #pollLater(): void {
@@ -142,8 +142,7 @@ export class TerminalWaiters {
     if (this.#polling || this.#byTask.size === 0) return;
     this.#polling = true;
     try {
-      const ids = await this.#options.idsToWake([...this.#byTask.keys()]);
-      for (const id of ids) this.#wake(id);
+      this.#wake(await this.#options.idsToWake([...this.#byTask.keys()]));
     } catch (error) {
       this.#options.logger.debug({ reason: (error as Error).message }, 'polling for finished tasks failed');
     } finally {

@@ -10,14 +10,28 @@ const SELECT_DELETED = sql<{ id: string }>`
 SELECT id FROM trees WHERE deleted_at IS NOT NULL
 ORDER BY md5(owner || now()), deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED`;
 
-const deleteSome = (table: Sql, treeId: string, returned = sql`true`): Sql => sql`
+const deleteSome = (table: Sql, treeId: string): Sql => sql`
 DELETE FROM ${table} WHERE ctid = ANY (ARRAY(
-  SELECT ctid FROM ${table} WHERE tree_id = ${treeId} LIMIT ${raw(STEP_ROWS_MAX)} FOR UPDATE SKIP LOCKED)) RETURNING ${returned}`;
+  SELECT ctid FROM ${table} WHERE tree_id = ${treeId} LIMIT ${raw(STEP_ROWS_MAX)} FOR UPDATE SKIP LOCKED)) RETURNING true`;
 
-/** Detaches a bounded number of tasks from a deleted tree, and erases the inputs of those that have finished. */
+/**
+ * Detaches a bounded number of tasks from a deleted tree, and erases the inputs of those that have finished. The row of a
+ * batch stands for the items that inherit its trees, so a step can exceed its limit by less than one batch.
+ */
 const eraseInputs = (treeId: string): Sql => sql`
-WITH detached AS (${deleteSome(sql`task_trees`, treeId, sql`*`)}), erased AS (
-  DELETE FROM task_inputs WHERE task_id = ANY (ARRAY(SELECT task_id FROM detached WHERE retained_version IS NULL))
+WITH found AS (
+  SELECT ctid, coalesce((SELECT size FROM batches WHERE id = task_id), 1) AS size FROM task_trees WHERE tree_id = ${treeId}
+  LIMIT ${raw(STEP_ROWS_MAX)} FOR UPDATE SKIP LOCKED
+), detached AS (
+  DELETE FROM task_trees WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM (SELECT ctid, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS earlier FROM found) AS counted
+    WHERE earlier < ${raw(STEP_ROWS_MAX)}))
+  RETURNING task_id
+), erased AS (
+  DELETE FROM task_inputs WHERE (ended_at IS NULL) IS FALSE AND task_id = ANY (ARRAY(
+    SELECT task_id FROM detached UNION ALL
+    SELECT items.id FROM detached, LATERAL (SELECT id, trees FROM tasks WHERE batch_id = task_id OFFSET 0) AS items
+    WHERE trees IS NULL))
 )
 SELECT FROM detached LIMIT 1`;
 

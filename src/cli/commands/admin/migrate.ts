@@ -19,8 +19,10 @@ export const migrate = defineCommand(
   async (argv, { terminal }) => {
     const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
     const { migrate: runMigrations } = await import('../../../store/index.ts');
+    const onProgress = (fraction: number, step: string): void =>
+      terminal.note(`Migrating (${Math.round(100 * fraction)}%): ${step}`);
     const { migrations } = await withDatabaseSettings(argv, terminal, (config) =>
-      withDatabaseAddress(config, runMigrations(databaseOptions(config), argv.direction, { to: argv.to })),
+      withDatabaseAddress(config, runMigrations(databaseOptions(config), argv.direction, { to: argv.to, onProgress })),
     );
     terminal.result(
       { success: true, migrations },
