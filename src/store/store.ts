@@ -175,8 +175,9 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const projection = openPool({
     ...singleConnection,
     transactionTimeoutMs: limits.statementTimeoutMs,
-    // Replan the prepared statement on every execution, because a cached generic plan ignores table growth.
-    plannerSettings: { plan_cache_mode: 'force_custom_plan' },
+    // Replan the prepared statement on every execution, because a cached generic plan ignores table growth. The planner
+    // underestimates a scan of all tasks, most of whose rows are dead versions.
+    plannerSettings: { plan_cache_mode: 'force_custom_plan', enable_hashjoin: 'off', enable_mergejoin: 'off' },
     applicationName: PROJECTION_CONNECTION,
   });
   // Planning the query for ready tasks would take longer than running it. These settings leave only one plan.

@@ -218,9 +218,9 @@ WITH moved AS (
     proving_ms = coalesce(tasks.proving_ms, 0) + decided.proving_ms, stages_ms = decided.stages_ms::int[],
     fence_generation = moved.generation, fence_index = decided.fence_index
   FROM moved, decided
-  WHERE tasks.id = decided.id
-    AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)
-    AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
+  -- With a separate condition on the status, the planner could expect few unfinished tasks, and scan for them.
+  WHERE tasks.id = decided.id AND CASE WHEN tasks.status NOT IN ('completed', 'failed', 'cancelled')
+    THEN (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index) END
   RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms,
     ${isTraced ? TRACED_JSON : sql`NULL::json`} AS traced
 ), statistics AS (${countOutcomes(sql`written`)}
