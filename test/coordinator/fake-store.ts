@@ -108,8 +108,8 @@ export class FakeStore implements SchedulingStore {
   #claims: Promise<void> | undefined;
   /** Number of calls to `readyTasks` and `readyOwners`. */
   reads = 0;
-  /** Task events in the order written, without duplicates. */
-  readonly events: TaskEvent[] = [];
+  /** The events of each task, by log index and kind. */
+  readonly #events = new Map<string, Map<string, TaskEvent>>();
   /** The owners that have dedicated workers. */
   readonly dedicated = new Set<string>();
   readonly weights = new Map<string, number>();
@@ -221,7 +221,7 @@ export class FakeStore implements SchedulingStore {
   }
 
   eventsOf(id: string): TaskEvent[] {
-    return this.events.filter((event) => event.taskId === id);
+    return [...(this.#events.get(id)?.values() ?? [])].sort((a, b) => a.logIndex - b.logIndex);
   }
 
   notify(owners?: ReadonlySet<string>): void {
@@ -350,11 +350,7 @@ export class FakeStore implements SchedulingStore {
     if (this.cluster.cursor !== expectedCursor) return false;
     if (cursor < expectedCursor || rows.length > 2_000) throw new ZkraftError('internal', 'bad projection');
     for (const projected of rows) this.#write(projected);
-    for (const event of events) {
-      const same = (other: TaskEvent): boolean =>
-        other.taskId === event.taskId && other.logIndex === event.logIndex && other.kind === event.kind;
-      if (!this.events.some(same)) this.events.push(event);
-    }
+    for (const event of events) this.#record(event);
     this.cluster = { ...this.cluster, cursor };
     this.projections += 1;
     if (this.loseResponse) {
@@ -393,7 +389,7 @@ export class FakeStore implements SchedulingStore {
     const { status, leaseEpoch, proof, workerId, errorCode } = projected;
     const leased = status === 'assigned' || status === 'in_progress';
     if (
-      leased !== (leaseEpoch !== null) ||
+      (leased || status === 'completed') !== (leaseEpoch !== null) ||
       (status === 'completed') !== (proof !== null) ||
       (status === 'pending' && workerId !== null) ||
       (status === 'failed' && errorCode === null) ||
@@ -405,6 +401,20 @@ export class FakeStore implements SchedulingStore {
       );
     }
     Object.assign(row, { ...projected, history: [...row.history, status] });
+    if (leaseEpoch === null) return;
+    // The real store derives these events from the row.
+    const { taskId, fenceIndex, attempt, assignedAtMs, completedAtMs } = projected;
+    const common = { taskId, attempt, workerId, code: null, message: null, requestId: row.requestId };
+    this.#record({ ...common, kind: 'assigned', logIndex: leaseEpoch, atMs: assignedAtMs as number });
+    if (completedAtMs !== null)
+      this.#record({ ...common, kind: 'completed', logIndex: fenceIndex, atMs: completedAtMs });
+  }
+
+  #record(event: TaskEvent): void {
+    this.#events.set(
+      event.taskId,
+      (this.#events.get(event.taskId) ?? new Map()).set(`${event.logIndex} ${event.kind}`, event),
+    );
   }
 
   async #roundTrip(): Promise<void> {

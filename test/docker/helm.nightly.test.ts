@@ -223,8 +223,8 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       assert.ok(count < ROWS && !job.hasExited, `the job ended before ${name}\n${job.stderr}`);
     };
     const retries = () =>
-      sql(`SELECT e.code, e.message, s.kind IS NOT NULL AS started, count(*) FROM task_events e
-        LEFT JOIN task_events s ON (s.task_id, s.kind, s.worker_id) = (e.task_id, 'started', e.worker_id) AND s.log_index < e.log_index
+      sql(`SELECT e.code, e.message, s.kind IS NOT NULL AS started, count(*) FROM task_history e
+        LEFT JOIN task_history s ON (s.task_id, s.kind, s.worker_id) = (e.task_id, 'started', e.worker_id) AND s.log_index < e.log_index
         WHERE e.kind NOT IN ('assigned', 'started', 'completed') GROUP BY 1, 2, 3`);
     const busy = 'max by (instance) (worker_tasks_total{outcome="completed"}) > 0';
     await cluster.until(async () => job.hasExited || (await query(busy)).length === 3);

@@ -87,7 +87,7 @@ export async function auditTasks(
     [ignoredOwners],
   );
   const events = await network.query<EventRecord>(
-    'SELECT task_id, kind, attempt, code, worker_id FROM task_events ORDER BY generation, log_index, kind',
+    'SELECT task_id, kind, attempt, code, worker_id FROM task_history ORDER BY generation, log_index, kind',
   );
   const retries: Record<string, number> = {};
   for (const { kind, code } of events) {

@@ -29,10 +29,10 @@ interface Lease {
 const LEASES = `
 SELECT worker_id AS worker, count(*)::int AS tasks,
        count(*) FILTER (WHERE EXISTS (
-         SELECT FROM task_events later
-         WHERE later.task_id = task_events.task_id AND later.kind = 'assigned' AND later.attempt > task_events.attempt
+         SELECT FROM task_history later
+         WHERE later.task_id = task_history.task_id AND later.kind = 'assigned' AND later.attempt > task_history.attempt
        ))::int AS retried
-FROM task_events WHERE kind = 'assigned' GROUP BY generation, log_index, worker_id ORDER BY generation, log_index`;
+FROM task_history WHERE kind = 'assigned' GROUP BY generation, log_index, worker_id ORDER BY generation, log_index`;
 
 describe('batch during worker and leader failures', () => {
   it('when a worker and then the leader are killed, every batch item completes exactly once and at most one chunk is retried', async (t) => {
@@ -85,10 +85,10 @@ async function proveThroughKills(network: Network) {
   const elapsedMs = performance.now() - startedMs;
   await verifyAll(results, await client.verificationKey(`merkle-${DEPTH}`));
   const [completions] = await network.query<{ tasks: number; events: number }>(
-    `SELECT count(DISTINCT task_id)::int AS tasks, count(*)::int AS events FROM task_events WHERE kind = 'completed'`,
+    `SELECT count(DISTINCT task_id)::int AS tasks, count(*)::int AS events FROM task_history WHERE kind = 'completed'`,
   );
   const causes = await network.query(
-    `SELECT DISTINCT worker_id, message FROM task_events WHERE kind = 'retry_scheduled'`,
+    `SELECT DISTINCT worker_id, message FROM task_history WHERE kind = 'retry_scheduled'`,
   );
   return { results, elapsedMs, completions, causes, leases: await network.query<Lease>(LEASES) };
 }

@@ -99,8 +99,8 @@ export async function hostileOwner(
     step: round,
     audit: async () => {
       const leases = await network.query(
-        `SELECT FROM task_events JOIN tasks ON id = task_id
-         WHERE owner = $1 AND kind = 'assigned' AND task_events.worker_id = ANY($2)`,
+        `SELECT FROM task_history JOIN tasks ON id = task_id
+         WHERE owner = $1 AND kind = 'assigned' AND task_history.worker_id = ANY($2)`,
         [name, WORKERS],
       );
       const counts = {
@@ -217,7 +217,7 @@ export async function hostileWorker(
     step: () => session().catch(() => {}),
     audit: async () => {
       const events = await network.query<{ task_id: string; kind: string; code: string; status: string }>(
-        `SELECT task_id, kind, code, status FROM task_events JOIN tasks ON id = task_id WHERE task_events.worker_id = $1`,
+        `SELECT task_id, kind, code, status FROM task_history JOIN tasks ON id = task_id WHERE task_history.worker_id = $1`,
         [HOSTILE_WORKER],
       );
       const refuted = events.filter(({ code, status }) => FALSE_FAULTS.includes(code) && status === 'completed');

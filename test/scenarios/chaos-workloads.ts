@@ -335,9 +335,9 @@ export function operatorWorkload(network: Network, admin: Client): Workload {
   const audit = async (): Promise<WorkloadAudit> => {
     // The leases that one entry ended count once, and a reported fault counts only if a proof refuted it.
     const ended = await network.query<{ worker_id: string; at: Date; code: string; is_proved: boolean }>(
-      `SELECT task_events.worker_id, at, min(code) AS code, bool_or(status = 'completed') AS is_proved
-       FROM task_events JOIN tasks ON id = task_id
-       WHERE kind IN ('retry_scheduled', 'failed') GROUP BY task_events.worker_id, log_index, at`,
+      `SELECT task_history.worker_id, at, min(code) AS code, bool_or(status = 'completed') AS is_proved
+       FROM task_history JOIN tasks ON id = task_id
+       WHERE kind IN ('retry_scheduled', 'failed') GROUP BY task_history.worker_id, log_index, at`,
     );
     // A task's history keeps only its last return or preemption, but the log has them all.
     const returned = COORDINATORS.flatMap(

@@ -77,7 +77,7 @@ export class DatabaseCosts {
       'SELECT status, count(*) AS tasks, max(attempt) AS attempts FROM tasks GROUP BY status',
     );
     const { rows: eventRows } = await this.#client.query<{ events: string }>(
-      `SELECT count(*) AS events FROM task_events WHERE kind <> 'started'`,
+      `SELECT count(*) AS events FROM task_history WHERE kind <> 'started'`,
     );
     return {
       byStatus: Object.fromEntries(rows.map(({ status, tasks }) => [status, Number(tasks)])),

@@ -36,27 +36,35 @@ const timeOf = (n: string, count: number, period: string): string =>
 /**
  * Runs of 100 tasks alternate between single tasks and one batch. `first` is the first task of a submission. A quarter
  * of the tasks have metadata. Each owner also uses 100 circuits of its own. As in a real network, no two circuits of
- * an owner have the same digest.
+ * an owner have the same digest. The items of a third of the batches have their own values, as an earlier release wrote them.
  */
 function tasks(seeds: Seeds, from: number, count: number, period: string, status: string): string {
-  const common = `owner, ${hash('first')}, circuit_id, circuit_digest, 5, ${uuid('-first')}::text, at`;
-  const columns = 'owner, content_hash, circuit_id, circuit_digest, priority, request_id, created_at';
+  const common = `owner, ${hash('first')}, circuit_id, circuit_digest, 5, at`;
+  const columns =
+    'owner, content_hash, circuit_id, circuit_digest, priority, created_at, request_id, payload, group_key';
+  const request = `${uuid('-first')}::text`;
+  const valuesIf = (condition: string): string =>
+    `CASE WHEN ${condition} THEN '${JSON.stringify(seeds.payload)}'::jsonb END, CASE WHEN ${condition} THEN ${hash('first')} END`;
+  const idInBatch = (number: string): string =>
+    `(left(md5('batch' || first), 28) || lpad(to_hex(${number}), 4, '0'))::uuid`;
   return `
 CREATE TEMP TABLE plan AS
 SELECT *, ${ownerOf('first', 'n / 200 % 2 = 0')} AS owner, ${timeOf(`first - ${from}`, count, period)} AS at, ${status} AS status,
   CASE WHEN n / 400 % 5 > 0 OR ${from} > 0 THEN '${seeds.circuitId}' ELSE 'c' || own END AS circuit_id,
   CASE WHEN n / 400 % 5 > 0 OR ${from} > 0 THEN '\\x${seeds.circuitDigest}' ELSE ${hash(`'manifest' || 3 * own`)} END AS circuit_digest,
-  CASE WHEN is_item THEN ${uuid(`'batch' || first`)} END AS batch_id, ${uuid('n')} AS id,
+  CASE WHEN is_item THEN ${idInBatch('0')} END AS batch_id, is_item AND first % 3 > 0 AS inherits,
+  CASE WHEN is_item THEN ${idInBatch('n - first + 1')} ELSE ${uuid('n')} END AS id,
   CASE WHEN n / 400 % 4 = 0 THEN jsonb_build_object('env', 'production', 'order', first::text) END AS metadata
 FROM (SELECT n, n / 100 % 2 = 1 AS is_item, n - n / 100 % 2 * (n % 100) AS first
       FROM generate_series(${from}, ${from + count - 1}) AS n) AS numbered,
   LATERAL (SELECT (first + n / 2000) % 100 AS own) AS circuit;
 INSERT INTO batches (id, ${columns}, size, completed, failed, cancelled, ended_at)
-SELECT batch_id, ${common}, 100, 100 * (status = 'completed')::int, 100 * (status = 'failed')::int,
+SELECT batch_id, ${common}, ${request}, ${valuesIf('inherits')}, 100, 100 * (status = 'completed')::int, 100 * (status = 'failed')::int,
   100 * (status = 'cancelled')::int, CASE WHEN status <> 'pending' THEN at END FROM plan WHERE is_item AND n = first;
-INSERT INTO tasks (id, ${columns}, fresh, payload, group_key, batch_id, position, metadata, status, completed_at, proof,
+INSERT INTO tasks (id, ${columns}, fresh, batch_id, position, metadata, status, completed_at, proof,
   public_signals, error_code)
-SELECT id, ${common}, is_item, '${JSON.stringify(seeds.payload)}', ${hash('first')}, batch_id, CASE WHEN is_item THEN n - first END,
+SELECT id, ${common}, CASE WHEN NOT inherits THEN ${request} END, ${valuesIf('NOT inherits')},
+  is_item, batch_id, CASE WHEN is_item THEN n - first END,
   metadata, status, CASE WHEN status <> 'pending' THEN at END, CASE WHEN status = 'completed' THEN ${filler(256)} END,
   CASE WHEN status = 'completed' THEN ${filler(64)} END, CASE WHEN status = 'failed' THEN 'attempts_exhausted' END FROM plan;
 INSERT INTO metadata_index

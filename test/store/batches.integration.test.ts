@@ -77,8 +77,9 @@ describe('batches', () => {
       'alice,1,item alice,2,item alice,3,batch bob,1,item bob,2,item',
     );
     await client.query(`DELETE FROM batches WHERE owner = 'alice'`);
-    for (const table of ['task_inputs', 'task_trees'])
-      assert.deepEqual((await rows(`SELECT task_id FROM ${table} ORDER BY 1`)).flat(), b);
+    assert.deepEqual((await rows('SELECT id FROM tasks ORDER BY 1')).flat(), b);
+    assert.deepEqual((await rows('SELECT task_id FROM task_inputs ORDER BY 1')).flat(), b);
+    assert.deepEqual((await rows('SELECT task_id FROM task_trees')).flat(), ids.slice(1));
   });
 
   test('readyTasks reports the input size of batch items, single tasks and resubmitted tasks', async () => {

@@ -49,7 +49,8 @@ const INVALID_UPDATES: readonly (readonly [string, string, string])[] = [
   ['a content hash of 31 bytes', `content_hash = decode(repeat('01', 31), 'hex')`, 'tasks_content_hash_check'],
   ['a circuit digest of 20 bytes', `circuit_digest = decode(repeat('01', 20), 'hex')`, 'tasks_circuit_digest_check'],
   ['an empty owner', `owner = ''`, 'tasks_owner_check'],
-  ['a negative fence', 'fence_index = -1', 'tasks_fence_check'],
+  ['a negative fence', 'fence_index = -1', 'tasks_fence_index_check'],
+  ['a single task without a payload', 'payload = NULL', 'tasks_inherited_check'],
 ];
 
 describe('schema constraints', () => {
@@ -97,7 +98,8 @@ describe('schema constraints', () => {
   for (const terminal of [DONE, `status = 'failed', error_code = 'internal'`, `status = 'cancelled'`]) {
     test(`a ${/'(\w+)'/.exec(terminal)?.[1]} task cannot be updated`, async () => {
       await change(terminal);
-      for (const set of [`status = 'pending', ${PROOF.replace(/=.*/, '= NULL')}`, LEASED, 'priority = 1']) {
+      const unfinished = 'proof = NULL, public_signals = NULL, completed_at = NULL';
+      for (const set of [`status = 'pending', ${unfinished}`, `${LEASED}, ${unfinished}`, 'priority = 1']) {
         await assert.rejects(change(set), { constraint: 'tasks_terminal_check' });
       }
     });

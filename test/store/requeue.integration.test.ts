@@ -23,7 +23,8 @@ describe('requeue', () => {
   databasePerTest((database) => ({ url, store, client } = database));
 
   const since = parseTimeFlag('1h', 'since');
-  const COPIED = 'owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, priority, request_id';
+  const COPIED =
+    'owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, priority, request_id, batch_id, position';
   const COMMAND = ['admin', 'tasks', 'requeue'];
   const cli = (...args: string[]) => zkraft([...COMMAND, ...args, '--json'], { DATABASE_URL: url });
   const column = async (text: string, ...values: unknown[]) =>

@@ -54,7 +54,7 @@ export async function completionStats(database: Client, from: Date, to: Date): P
   const { rows } = await database.query<Record<string, string | null>>(
     `WITH done AS (
        SELECT created_at, completed_at, completed_at - lag(completed_at) OVER (ORDER BY completed_at) AS gap,
-         (SELECT min(at) FROM task_events e WHERE e.task_id = tasks.id AND e.kind = 'assigned') AS assigned_at
+         (SELECT min(at) FROM task_history e WHERE e.task_id = tasks.id AND e.kind = 'assigned') AS assigned_at
        FROM tasks WHERE status = 'completed' AND completed_at >= $1 AND completed_at < $2
      ), ms AS (
        SELECT 1000 * extract(epoch FROM assigned_at - created_at) AS assign,
@@ -92,7 +92,7 @@ export async function backloggedOwners(database: Client): Promise<number> {
 export async function assignments(database: Client): Promise<{ owner: string; startedMs: number; endedMs: number }[]> {
   const { rows } = await database.query<{ owner: string; started: Date; ended: Date }>(
     `SELECT owner, min(at) AS started, max(coalesce(completed_at, now())) AS ended
-     FROM task_events JOIN tasks ON tasks.id = task_id WHERE kind = 'assigned' GROUP BY owner, log_index`,
+     FROM task_history JOIN tasks ON tasks.id = task_id WHERE kind = 'assigned' GROUP BY owner, log_index`,
   );
   return rows.map(({ owner, started, ended }) => ({ owner, startedMs: started.getTime(), endedMs: ended.getTime() }));
 }

@@ -62,7 +62,7 @@ export class Projector {
   #failures = 0;
   /** The start of the last write, on the `performance.now()` clock, and its number of rows. */
   #lastWrite = { atMs: Number.NEGATIVE_INFINITY, rows: 0 };
-  /** The latest `projected` proposal. It resolves with its error, if any. */
+  /** The latest `projected` proposal. It never rejects. */
   #recording: Promise<unknown> | undefined;
   #backoff: { timer: NodeJS.Timeout; resolve: () => void } | undefined;
 
@@ -87,9 +87,8 @@ export class Projector {
    */
   async claim(): Promise<void> {
     const { replica, store, logger } = this.#options;
-    // A proposal that committed later could remove changes that a restored database lacks. A failed one is repeated below.
+    // A proposal that committed later could remove changes that a restored database lacks.
     await this.#recording;
-    this.#recording = undefined;
     // Confirm leadership first: a deposed leader must not terminate the new leader's database connection.
     await replica.log.readIndex();
     const { clusterId, predecessors } = replica.status();
@@ -158,6 +157,7 @@ export class Projector {
     const timer = setTimeout(() => this.stop(), graceMs);
     if (this.#failures > 0) this.stop();
     await this.#running;
+    await this.#recording;
     clearTimeout(timer);
     this.stop();
   }
@@ -231,10 +231,7 @@ export class Projector {
     if (cluster === undefined) return false;
     const { rows, upto } = await this.#gather(cluster.cursor);
     if (this.#closed) return false;
-    if (upto === 0) {
-      await this.#awaitRecording();
-      return false;
-    }
+    if (upto === 0) return false;
     const history = historyOf(replica.state, cluster.cursor, upto);
     const startedMs = performance.now();
     this.#lastWrite = { atMs: startedMs, rows: rows.length };
@@ -258,19 +255,13 @@ export class Projector {
       if (provingMs !== undefined) this.#chargedMs.delete(taskId);
     }
     metrics.time('coordinator_projection_seconds', performance.now() - startedMs);
-    await this.#awaitRecording();
+    await this.#recording;
     // This command removes the written changes from the outbox, and the finished tasks from the replicated state. The
-    // next batch starts at the cursor, so it need not wait for the commit.
-    this.#recording = replica.propose({ kind: 'projected', upto }, { deferrable: true }).then(
-      () => undefined,
-      (error) => error,
-    );
+    // next batch starts at the cursor, so it need not wait for the commit. If the proposal fails, `claim` repeats it.
+    this.#recording = replica
+      .propose({ kind: 'projected', upto }, { deferrable: true })
+      .catch(() => this.recheckOwnership());
     return true;
-  }
-
-  async #awaitRecording(): Promise<void> {
-    const error = await this.#recording;
-    if (error !== undefined) throw error;
   }
 
   /** Waits until the changes after `cursor` are due, and returns their rows and last log index, which is 0 if there are none. */

@@ -1,5 +1,5 @@
 /**
- * Keeps each task's event history until the projector has written the events to the `task_events` table.
+ * Keeps each task's event history until the projector has written it to the database.
  *
  * The records are part of the replicated state, so they survive a failover. The number of records normally stays small,
  * because the scheduler stops leasing tasks when too many changes await a database write. As a safeguard, the oldest

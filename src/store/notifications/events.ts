@@ -35,7 +35,7 @@ export interface OwnerEvent {
 }
 
 const CHANNEL = 'zkraft_event';
-/** Maximum size of the metadata in the events of one read, beyond the first row. */
+/** Maximum size of the events with metadata in one read. Each counts as 320 bytes besides its metadata. */
 const PAGE_BYTES_MAX = 256 * 1024;
 /** Maximum number of events in one row, as in the trigger. */
 const ROW_EVENTS_MAX = 128;
@@ -48,6 +48,7 @@ const MICROSECONDS = sql`(extract(epoch FROM created_at) * 1000000)::bigint`;
 interface EventColumns {
   seq: string;
   microseconds: string;
+  metadata_bytes: number;
   earlier_task_ids: string[] | null;
   earlier_positions: number[] | null;
   subject: EventSubject;
@@ -153,15 +154,22 @@ export const seqOf = (position: string): number => Number.parseInt(position, 10)
 
 /** Reads an owner's events in order, starting with number `fromSeq`. */
 export async function readEvents(run: Run, owner: string, fromSeq: number, limit: number): Promise<OwnerEvent[]> {
-  const size = sql`coalesce(cardinality(earlier_task_ids), 0) + 1`;
-  // The first row counts as empty, because it can begin before `fromSeq`.
   const rows = await run(sql<EventColumns>`
     SELECT *, ${MICROSECONDS} AS microseconds FROM (
-      SELECT *, sum((${size}) * coalesce(octet_length(metadata::text), 0)) FILTER (WHERE seq - (${size}) >= ${fromSeq})
-        OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes
-      FROM events WHERE owner = ${owner} AND seq >= ${fromSeq} AND seq < ${fromSeq + limit + ROW_EVENTS_MAX}) AS page
-    WHERE coalesce(page_bytes, 0) <= ${raw(PAGE_BYTES_MAX)} ORDER BY seq`);
-  return rows.flatMap((row) => eventsOf(row, fromSeq)).slice(0, limit);
+      SELECT *, sum(metadata_bytes) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes
+      FROM events, coalesce(320 + octet_length(metadata::text), 0) AS metadata_bytes
+      WHERE owner = ${owner} AND seq >= ${fromSeq} AND seq < ${fromSeq + limit + ROW_EVENTS_MAX}) AS page
+    WHERE page_bytes <= ${raw(PAGE_BYTES_MAX)} ORDER BY seq`);
+  const events: OwnerEvent[] = [];
+  let bytes = 0;
+  for (const row of rows) {
+    for (const event of eventsOf(row, fromSeq)) {
+      bytes += row.metadata_bytes;
+      if (events.length === limit || bytes > PAGE_BYTES_MAX) return events;
+      events.push(event);
+    }
+  }
+  return events;
 }
 
 /** Returns whether a read of up to `limit` events may have ended before the newest event. */

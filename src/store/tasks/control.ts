@@ -9,7 +9,15 @@ import { auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { param, raw, type Sql, sql } from '../sql.ts';
 import { type ListPosition, tasksOfPage } from './lists.ts';
-import { SUCCESSORS_COLUMN, TASK_COLUMNS, type TaskColumns, type TaskEvent, type TaskRow, taskRowOf } from './rows.ts';
+import {
+  itemsOf,
+  SUCCESSORS_COLUMN,
+  TASK_COLUMNS,
+  type TaskColumns,
+  type TaskEvent,
+  type TaskRow,
+  taskRowOf,
+} from './rows.ts';
 
 /** Result of a cancellation request. `finished` means that the task was already in a terminal state. */
 export interface CancelOutcome {
@@ -127,8 +135,8 @@ export class TaskControl {
       requestId === undefined
         ? tasksOfPage({ owner, status, after: before, limit })
         : sql`((SELECT * FROM tasks WHERE ${ofRequest} OFFSET 0) UNION ALL (
-            SELECT * FROM tasks WHERE request_id IS NULL
-              AND batch_id = ANY(ARRAY(SELECT id FROM batches WHERE group_key IS NOT NULL AND ${ofRequest})) OFFSET 0)) AS tasks`;
+            SELECT items.* FROM batches, ${itemsOf(sql`batches.id`)}
+            WHERE batches.group_key IS NOT NULL AND batches.${ofRequest} AND items.request_id IS NULL OFFSET 0)) AS tasks`;
     const list = sql<TaskColumns>`
       SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN} FROM ${source}
       WHERE (${wanted.status}::text IS NULL OR status = ${wanted.status}) AND ${isOwnedBy(owner)}

@@ -19,6 +19,10 @@ export const inherited = (name: Inheritable): Sql =>
   raw(`coalesce(tasks.${name}, (SELECT ${name} FROM batches WHERE batches.id = tasks.batch_id))`);
 export const inheritedColumn = (name: Inheritable): Sql => sql`${inherited(name)} AS ${raw(name)}`;
 
+/** Returns a lateral relation `items` with the tasks of a batch. The order makes the planner read them by their batch. */
+export const itemsOf = (batchId: Sql): Sql =>
+  sql`LATERAL (SELECT * FROM tasks WHERE batch_id = ${batchId} ORDER BY position OFFSET 0) AS items`;
+
 export const HEX_DIGEST_COLUMN = sql`encode(circuit_digest, 'hex') AS circuit_digest`;
 
 export const SUMMARY_COLUMNS = sql`id, owner, circuit_id, priority, attempt, created_at, batch_id, position, failures,

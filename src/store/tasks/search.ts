@@ -15,6 +15,7 @@ import {
   pageOf,
   tasksByTime,
 } from './lists.ts';
+import { itemsOf } from './rows.ts';
 import type { Metadata } from './submission-types.ts';
 
 /** The filters of both lists. An entry must match all of them. */
@@ -138,7 +139,7 @@ async function allOfTree(run: Run, { name, owner }: List<unknown>, treeId: strin
   // A row of `task_trees` belongs to a task, or to a batch whose items inherit its trees.
   const ids =
     name === 'tasks'
-      ? sql`task_ids || ARRAY(SELECT id FROM tasks WHERE batch_id = ANY(task_ids) LIMIT (SELECT ${raw(SEARCH_ROWS_MAX + 1)}))`
+      ? sql`task_ids || ARRAY(SELECT id FROM unnest(task_ids) AS holder, ${itemsOf(sql`holder`)} LIMIT ${raw(SEARCH_ROWS_MAX + 1)})`
       : sql`ARRAY(SELECT DISTINCT coalesce((SELECT ${SUBMISSION_ID} FROM tasks WHERE id = holder), holder) FROM unnest(task_ids) AS holder)`;
   // The order selects `task_trees_tree_idx`.
   const [tree] = await run(sql<{ ids: string[] }>`

@@ -2,6 +2,7 @@
 
 import type { Database } from '../database.ts';
 import { raw, type Sql, sql } from '../sql.ts';
+import { itemsOf } from '../tasks/rows.ts';
 
 const STEP_ROWS_MAX = 512;
 
@@ -30,8 +31,7 @@ WITH found AS (
 ), erased AS (
   DELETE FROM task_inputs WHERE (ended_at IS NULL) IS FALSE AND task_id = ANY (ARRAY(
     SELECT task_id FROM detached UNION ALL
-    SELECT items.id FROM detached, LATERAL (SELECT id, trees FROM tasks WHERE batch_id = task_id OFFSET 0) AS items
-    WHERE trees IS NULL))
+    SELECT items.id FROM detached, ${itemsOf(sql`task_id`)} WHERE trees IS NULL))
 )
 SELECT FROM detached LIMIT 1`;
 
