@@ -191,7 +191,7 @@ async function uploadFiles(from: string, files: readonly S3File[], options: Rest
 
 /** Returns the new schema version, if the database needed a migration. */
 async function migrateRestored(
-  { database, onProgress }: RestoreOptions,
+  { database, onProgress }: RestoreBackupOptions,
   restoredVersion: number,
 ): Promise<number | undefined> {
   const reportStep = (_: number, step: string): void => onProgress?.(0.95, `migrating the database: ${step}`);

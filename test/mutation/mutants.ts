@@ -742,9 +742,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/tasks/scheduling.ts',
-        find: 'AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)',
-        replace:
-          'AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index) OR tasks.id = decided.id',
+        find: '< (moved.generation, decided.fence_index) END',
+        replace: '< (moved.generation, decided.fence_index) END OR tasks.id = decided.id',
       },
     ],
   },

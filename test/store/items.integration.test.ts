@@ -89,7 +89,7 @@ describe('items', () => {
     for (const owner of ['alice', 'bob']) {
       for (const seed of ['a', 'b', 'c']) {
         const { items } = await insert(seed, 4, { owner, order: [2, 0, 3, 1] });
-        await project([failed(items[0], cursor + 1), completed(items[1], cursor + 1)]);
+        await project([failed(items[0], cursor + 1), completed(items[1], cursor + 1), assigned(items[2], cursor + 1)]);
         await store.tasks.resubmit(owner, items[0], 'request-a');
         await store.tasks.insert(sampleTask(seed, { owner }));
       }
@@ -115,6 +115,8 @@ describe('items', () => {
       for (const [filter, condition] of [
         [{}, 'true'],
         [{ status: 'pending' }, `status = 'pending'`],
+        [{ status: 'assigned' }, `status = 'assigned'`],
+        [{ status: 'completed' }, `status = 'completed'`],
         [{ status: 'failed' }, `status = 'failed'`],
         [
           { requestId: 'request-a' },

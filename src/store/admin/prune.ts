@@ -57,7 +57,7 @@ DELETE FROM tasks WHERE id = ANY(ARRAY(
   SELECT id FROM tasks
   WHERE batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
     AND coalesce(completed_at, created_at) <= ${before} AND created_at <= ${before}
-  ORDER BY coalesce(completed_at, created_at) LIMIT ${STEP_ROWS} FOR UPDATE SKIP LOCKED))
+  ORDER BY coalesce(completed_at, created_at) LIMIT (SELECT ${STEP_ROWS}::int) FOR UPDATE SKIP LOCKED))
 RETURNING 1`;
 
 /** Whether an audit row records something that an owner can do. The other rows are the operators', and are few. */

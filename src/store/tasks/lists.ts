@@ -50,38 +50,43 @@ export const pageWith = (column: Sql, value: Sql, { time, id, limit, follows, di
 const withLastBits = (id: Sql, digits: '0000' | 'ffff'): Sql =>
   sql`overlay(${id}::text PLACING '${raw(digits)}' FROM 33)::uuid`;
 
+/** The predicate of `tasks_status_idx`. */
+export const HAS_STATUS_ENTRY = sql`(request_id IS NOT NULL OR status IN ('failed', 'cancelled'))`;
+
 /**
- * Returns a query for the rows of `tasks` that are the first of a page in either of two sets, in no order. `condition`
- * can use the columns `owner` and `created_at`.
- *
- * The indexes of those columns have only the tasks with a `request_id` of their own. The other tasks are items, which
- * are found through their batches. A lateral join keeps the order of the batches, and stops at the limit.
+ * Returns a query for the first items of a page among those that inherit their request ID, which the indexes by time omit.
+ * They are found through their batches. A lateral join keeps the order of the batches, and stops at the limit.
  */
-export function tasksByTime(bounds: PageBounds, condition: Sql): Sql {
+function inheritingItems(bounds: PageBounds, batchCondition: Sql, itemCondition = sql`true`): Sql {
   const { time, id, limit, follows, direction, isOldestFirst } = bounds;
   const last = withLastBits(sql`batch.id`, 'ffff');
   const start = sql`CASE WHEN batch.created_at = ${time} THEN ${id} END`;
   const range = isOldestFirst
     ? sql`id > greatest(batch.id, ${start}) AND id <= ${last}`
     : sql`id > batch.id AND id < least(${last}, ${start})`;
-  return sql`
-    (SELECT * FROM tasks WHERE request_id IS NOT NULL AND ${condition} AND ${pageOf(bounds)})
-    UNION ALL (
-      SELECT items.* FROM (
-        SELECT id, created_at FROM batches
-        WHERE group_key IS NOT NULL AND ${condition} AND (created_at, id) ${follows}= (${time}, ${withLastBits(id, '0000')})
-        ORDER BY created_at ${direction}, id ${direction} LIMIT (SELECT NULL::int)
-      ) AS batch, LATERAL (
-        SELECT * FROM tasks WHERE ${range} AND request_id IS NULL ORDER BY id ${direction} LIMIT ${limit}
-      ) AS items LIMIT ${limit})`;
+  // With a subquery as its limit, the planner reads the batches in the order of an index.
+  return sql`(
+    SELECT items.* FROM (
+      SELECT id, created_at FROM batches
+      WHERE group_key IS NOT NULL AND ${batchCondition} AND (created_at, id) ${follows}= (${time}, ${withLastBits(id, '0000')})
+      ORDER BY created_at ${direction}, id ${direction} LIMIT (SELECT NULL::int)
+    ) AS batch, LATERAL (SELECT * FROM tasks WHERE ${range} ORDER BY id ${direction} LIMIT (SELECT NULL::int)) AS items
+    WHERE request_id IS NULL AND ${itemCondition} LIMIT ${limit})`;
 }
 
-/** The owners of batches. The recursion skips from each owner in an index to the next. */
-const BATCH_OWNERS = sql`(
-  WITH RECURSIVE known (owner) AS (
-    SELECT min(owner) FROM batches
-    UNION ALL SELECT (SELECT min(owner) FROM batches WHERE owner > known.owner) FROM known WHERE known.owner IS NOT NULL)
-  SELECT owner FROM known) AS owners`;
+/** Returns a query for at least the tasks of a page, in no order. `condition` can use `owner` and `created_at`. */
+export const tasksByTime = (bounds: PageBounds, condition: Sql): Sql => sql`
+  (SELECT * FROM tasks WHERE request_id IS NOT NULL AND ${condition} AND ${pageOf(bounds)})
+  UNION ALL ${inheritingItems(bounds, condition)}`;
+
+/** Returns a query for at least those tasks of a page of all owners that `tasks_status_idx` omits. */
+function itemsByStatus(bounds: PageBounds, status: string): Sql {
+  if (status === 'pending') return inheritingItems(bounds, sql`status = 'open'`, sql`status = 'pending'`);
+  if (status === 'completed') return inheritingItems(bounds, sql`completed > 0`, sql`status = 'completed'`);
+  // The leader limits the number of leases.
+  return sql`SELECT * FROM (SELECT * FROM tasks WHERE status IN ('assigned', 'in_progress') ORDER BY id OFFSET 0) AS leased
+    WHERE request_id IS NULL AND ${status}::text IN ('assigned', 'in_progress')`;
+}
 
 export interface TaskPage extends PageQuery {
   readonly owner?: string | undefined;
@@ -92,12 +97,11 @@ export interface TaskPage extends PageQuery {
 export function tasksOfPage(page: TaskPage): Sql {
   const { owner, status } = page;
   const bounds = pageBounds(page);
-  if (status === undefined)
-    return sql`(${tasksByTime(bounds, owner === undefined ? sql`true` : sql`owner = ${param(owner)}`)}) AS tasks`;
+  const ofOwner = owner === undefined ? sql`true` : sql`owner = ${param(owner)}`;
+  if (status === undefined) return sql`(${tasksByTime(bounds, ofOwner)}) AS tasks`;
   const first = (condition: Sql, column = sql`status`): Sql =>
     sql`(SELECT * FROM tasks WHERE ${condition} AND ${pageWith(column, param(status), bounds)})`;
-  if (owner !== undefined)
-    return sql`(${first(sql`owner = ${owner} AND is_item`)} UNION ALL ${first(sql`owner = ${owner} AND NOT is_item`)}) AS tasks`;
-  const items = sql`SELECT items.* FROM ${BATCH_OWNERS}, LATERAL ${first(sql`owner = owners.owner AND is_item`)} AS items`;
-  return sql`(${items} UNION ALL ${first(sql`NOT is_item`, sql`status COLLATE "C"`)}) AS tasks`;
+  if (owner === undefined)
+    return sql`(${first(HAS_STATUS_ENTRY, sql`status COLLATE "C"`)} UNION ALL ${itemsByStatus(bounds, status)}) AS tasks`;
+  return sql`(${first(sql`${ofOwner} AND is_item`)} UNION ALL ${first(sql`${ofOwner} AND NOT is_item`)}) AS tasks`;
 }

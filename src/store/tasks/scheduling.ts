@@ -132,19 +132,31 @@ UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
 
 const PENDING_AGE_MS_MAX = raw(5_000);
 type PendingColumns = { owner: string; circuit_digest: Buffer; is_dedicated: boolean; tasks: string; age_ms: string };
-/** Reads the counts, and takes the ages from some recent pending tasks. A count that those do not reach has older tasks. */
+const RECENT_SINCE = sql`now() - interval '${PENDING_AGE_MS_MAX} ms'`;
+/**
+ * Reads the counts, and takes the ages from the newest pending tasks. Items that inherit their request ID are found by
+ * the owners of new batches. A count that those do not reach has older tasks.
+ */
 const COUNT_PENDING = sql<PendingColumns>`
-WITH counts AS (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0)
 SELECT owner, circuit_digest, counts.tasks, owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
   CASE WHEN recent.tasks = counts.tasks THEN extract(epoch FROM now() - oldest) * 1000 ELSE ${PENDING_AGE_MS_MAX} END AS age_ms
-FROM counts LEFT JOIN (
+FROM (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0) AS counts
+LEFT JOIN (
   SELECT owner, circuit_digest, count(*) AS tasks, min(created_at) AS oldest FROM (
-    SELECT found.* FROM (SELECT DISTINCT owner FROM counts) AS waiting, unnest('{f,t}'::boolean[]) AS of_items, LATERAL (
-      SELECT owner, circuit_digest, created_at FROM tasks
-      WHERE owner = waiting.owner AND is_item = of_items AND status <= 'pending'
-        AND (status, created_at) > ('pending', now() - interval '${PENDING_AGE_MS_MAX} ms')
-      ORDER BY status DESC, created_at DESC LIMIT (SELECT 1000)) AS found
-    LIMIT 1000) AS newest
+    (SELECT owner, circuit_digest, created_at FROM tasks
+     WHERE status COLLATE "C" = 'pending' AND request_id IS NOT NULL AND created_at > ${RECENT_SINCE}
+     ORDER BY created_at DESC, id DESC LIMIT 1000)
+    UNION ALL
+    (SELECT items.* FROM (
+       SELECT DISTINCT owner FROM (
+         SELECT owner FROM batches WHERE group_key IS NOT NULL AND status = 'open' AND created_at > ${RECENT_SINCE}
+         ORDER BY created_at DESC LIMIT 200) AS newest
+     ) AS submitters, LATERAL (
+       SELECT owner, circuit_digest, created_at FROM tasks
+       WHERE owner = submitters.owner AND is_item AND request_id IS NULL AND status <= 'pending'
+         AND (status, created_at) > ('pending', ${RECENT_SINCE})
+       ORDER BY status DESC, created_at DESC LIMIT (SELECT 1000)
+     ) AS items LIMIT 1000)) AS newest
   GROUP BY 1, 2) AS recent USING (owner, circuit_digest)`;
 
 /** The predicate of `tasks_cancel_requested_idx`. */

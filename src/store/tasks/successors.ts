@@ -14,7 +14,7 @@ import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
-import { LAST_ID } from './lists.ts';
+import { HAS_STATUS_ENTRY, LAST_ID } from './lists.ts';
 import {
   HEX_DIGEST_COLUMN,
   IS_REPLACED,
@@ -150,7 +150,7 @@ SELECT id, created_at, completed_at >= ${filter.failedSince} AND owner = coalesc
 FROM (
   SELECT * FROM tasks
   WHERE (status COLLATE "C", created_at, id) > ('failed', ${after.created_at}::timestamptz, ${after.id}::uuid)
-    AND status COLLATE "C" = ANY('{failed}')
+    AND status COLLATE "C" <= 'failed' AND ${HAS_STATUS_ENTRY}
   ORDER BY status COLLATE "C", created_at, id LIMIT (SELECT ${raw(STEP_ROWS_MAX)})) AS tasks
 WHERE created_at <= ${filter.createdUntil} ORDER BY created_at, id`;
 

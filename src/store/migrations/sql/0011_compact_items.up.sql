@@ -32,6 +32,7 @@ ALTER TABLE events ALTER storage_bytes SET DEFAULT 320;
 -- step: indexing batches
 CREATE INDEX batches_owner_idx ON batches (owner, created_at, id) WHERE group_key IS NOT NULL;
 CREATE INDEX batches_created_at_idx ON batches (created_at, id) WHERE group_key IS NOT NULL;
+CREATE INDEX batches_open_idx ON batches (created_at, id) WHERE group_key IS NOT NULL AND status = 'open';
 CREATE INDEX batches_request_id_idx ON batches (request_id) WHERE group_key IS NOT NULL;
 
 -- step: indexing tasks by owner
@@ -47,9 +48,9 @@ DROP INDEX tasks_request_id_idx;
 CREATE INDEX tasks_request_id_idx ON tasks (request_id) WHERE request_id IS NOT NULL;
 
 -- step: indexing tasks by status
--- The other items are in tasks_owner_status_idx.
 DROP INDEX tasks_status_idx;
-CREATE INDEX tasks_status_idx ON tasks (status COLLATE "C", created_at, id) WHERE NOT is_item OR status COLLATE "C" = 'failed';
+CREATE INDEX tasks_status_idx ON tasks (status COLLATE "C", created_at, id)
+  WHERE request_id IS NOT NULL OR status IN ('failed', 'cancelled');
 
 -- step: replacing the triggers
 
