@@ -3,6 +3,9 @@
  * network. docs/performance.md describes the method.
  */
 import { plural } from '../../../src/common/index.ts';
+import { loadConfig } from '../../../src/config/index.ts';
+import { createLightProver } from '../../../src/launch/light-prover.ts';
+import { PROJECTION_CONNECTION } from '../../../src/store/index.ts';
 import { type BenchCluster, withCluster } from '../../cluster/launch.ts';
 import { mainThreadCpuMs } from '../../cluster/usage.ts';
 import { type BenchContext, failure, partOf } from '../../harness/benchmark.ts';
@@ -11,6 +14,7 @@ import { usage } from '../../harness/flags.ts';
 import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../../harness/report.ts';
 import { significant, sum } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
+import { ceilingsOf, eventsPerSecond, withBackendCpu } from './ceilings.ts';
 import { settledLeader } from './control.ts';
 import { checkResults, HOST, JOB_ROWS_MAX, prepareJob } from './simulated-job.ts';
 import { Stability } from './stability.ts';
@@ -18,13 +22,20 @@ import { Stability } from './stability.ts';
 const DEFAULTS = { workers: [1, 8], tasks: 30_000 } as const;
 const SHAPE = { depths: [], settings: { gateway: { rate_limit: {} } } };
 const MAIN_THREAD = 'of which its main thread';
+/** The parts whose process an election changes. */
+const BY_ROLE = ['followers', 'leader', MAIN_THREAD];
 const HOST_RATE = (1_000 * HOST.slots) / HOST.proofMs;
 const SIMULATED = `Each slot returns a precomputed proof every ${HOST.proofMs} ms, without using a core.`;
+
+/** CPU time by part of the network. */
+type PartsMs = Record<string, number> & Record<'client' | 'leader' | typeof MAIN_THREAD, number>;
 
 interface Step {
   readonly rate: Row;
   readonly cpu: Result;
-  readonly mainThreadMs: number;
+  readonly ceilings: Result;
+  /** Undefined if a ceiling is missing. */
+  readonly lowest: Row | undefined;
   readonly warnings: readonly string[];
 }
 
@@ -36,18 +47,21 @@ export async function job(options: ClusterOptions, context: BenchContext): Promi
     const part = partOf(context, i, workers.length);
     steps.push(await withCluster(SHAPE, part, (cluster) => measure(cluster, hosts, rows, part)));
   }
-  const { rate, mainThreadMs } = steps.at(-1) as Step;
-  const ceiling = `With a core of its own, the leader's main thread would allow an estimated ${formatNumber(1_000 / mainThreadMs)} rows/s.`;
+  const { rate, lowest } = steps.at(-1) as Step;
+  const rateOf = ({ figures }: Row): string => `${formatNumber(figures.rows_per_s ?? 0)} rows/s`;
   const params = { rows, slots: HOST.slots, proof_ms: HOST.proofMs };
   return asSimulated(SIMULATED, {
-    answers: [{ subject: `one job on ${rate.name}`, figure: `${formatNumber(rate.figures.rows_per_s ?? 0)} rows/s` }],
+    answers: [
+      { subject: `one job on ${rate.name}`, figure: rateOf(rate) },
+      ...(lowest ? [{ subject: `lowest estimated ceiling (${lowest.name})`, figure: rateOf(lowest) }] : []),
+    ],
     results: [
       { title: 'rate of one job', params, rows: steps.map(({ rate }) => rate) },
-      ...(process.platform === 'linux' ? steps.map(({ cpu }) => cpu) : []),
+      ...(process.platform === 'linux' ? [...steps.map(({ cpu }) => cpu), ...steps.map((step) => step.ceilings)] : []),
     ],
     notes: [
       `Capacity is the share of what the hosts could prove, which is ${formatNumber(HOST_RATE)} rows/s each. An assignment is one chunk. WAL is per row.`,
-      ...(mainThreadMs > 0 ? [ceiling] : []),
+      "A ceiling is the rate that a part's CPU time per row would allow if each of its threads had a core of its own. That of the event stream is the rate at which it delivered the job's events afterwards.",
     ],
     warnings: steps.flatMap(({ warnings }) => warnings),
   });
@@ -66,16 +80,18 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
     const leader = await settledLeader(cluster, signal);
     onProgress(0.3, `running the job on ${name}`);
     const walBefore = (await cluster.diskBytes()).wal;
-    const before = cpuMsOf(cluster, leader);
-    const startedMs = performance.now();
-    await submit().catch(({ stdout, stderr }) => {
-      throw failure(`the job failed: ${stdout}${stderr}`);
+    const gatewayThreadMs = (): number => mainThreadCpuMs(cluster.pidOf('gateway') ?? 0);
+    const { cpuMs: projectionMs, result } = await withBackendCpu(cluster.database, PROJECTION_CONNECTION, async () => {
+      const [before, gatewayBefore] = [cpuMsOf(cluster, leader), gatewayThreadMs()];
+      const startedMs = performance.now();
+      await submit().catch(({ stdout, stderr }) => {
+        throw failure(`the job failed: ${stdout}${stderr}`);
+      });
+      const rate = (1_000 * rows) / (performance.now() - startedMs);
+      const used = Object.entries(cpuMsOf(cluster, leader)).map(([part, ms]) => [part, ms - (before[part] ?? 0)]);
+      return { rate, used: Object.fromEntries(used) as PartsMs, gatewayMs: gatewayThreadMs() - gatewayBefore };
     });
-    const rate = (1_000 * rows) / (performance.now() - startedMs);
-    const cpu = Object.entries(cpuMsOf(cluster, leader)).map(([part, ms]) => ({
-      name: part,
-      figures: { cpu_ms: significant((ms - (before[part] ?? 0)) / rows) },
-    }));
+    const { rate, used, gatewayMs } = result;
     const figures = {
       rows_per_s: significant(rate),
       capacity_percent: significant((100 * rate) / (count * HOST_RATE)),
@@ -84,21 +100,42 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
     };
     await stability.endStep(`one job on ${name}`, count);
     await checkResults(resultsFile, rows);
+    const hadElection = stability.result.rows.some(({ figures }) => figures.elections !== 0);
+    const cpu = Object.entries(used)
+      .filter(([part]) => !(hadElection && BY_ROLE.includes(part)))
+      .map(([part, ms]) => ({ name: part, figures: { cpu_ms: significant(ms / rows) } }));
+    const { ceilings, lowest } = ceilingsOf({
+      rows,
+      leader: hadElection ? undefined : { allMs: used.leader, mainThreadMs: used[MAIN_THREAD] },
+      verifierThreads: await verifierThreads(),
+      projectionMs,
+      gatewayMs,
+      clientMs: used.client,
+      eventsPerSecond: await eventsPerSecond(cluster.gatewayUrl, rows, signal),
+    });
+    const election = `An election interrupted the job on ${name}, so the figures of the leader and the followers are omitted. Repeat the run.`;
     return {
       rate: { name, figures },
       cpu: { title: `CPU time per row, ${name}`, params: { rows }, rows: cpu },
-      mainThreadMs: cpu.find(({ name }) => name === MAIN_THREAD)?.figures.cpu_ms ?? 0,
-      warnings: stability.warnings,
+      ceilings: { title: `estimated ceilings, ${name}`, params: { rows }, rows: ceilings },
+      lowest,
+      warnings: [...stability.warnings, ...(hadElection ? [election] : [])],
     };
   } finally {
     await hosts.close();
   }
 }
 
+/** Returns the number of threads with which a coordinator on this host verifies proofs. */
+async function verifierThreads(): Promise<number> {
+  await using verifier = await createLightProver(loadConfig());
+  return verifier.threads;
+}
+
 const clientCpuMs = watchChildrenCpu();
 
 /** Returns the CPU time of each part so far. The client counts once it has exited. */
-function cpuMsOf(cluster: BenchCluster, leader: string): Record<string, number> {
+function cpuMsOf(cluster: BenchCluster, leader: string): PartsMs {
   const used = cluster.usage();
   const of = (name: string): number => used.get(name)?.cpuMs ?? 0;
   const followers = cluster.processes.filter(({ kind, name }) => kind === 'coordinator' && name !== leader);
