@@ -3,7 +3,7 @@
  * for each tree. The table `data_keys` holds each data key wrapped (encrypted) with a master key, which is never in the
  * database. See docs/design/store.md.
  */
-import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, randomFillSync } from 'node:crypto';
+import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } from 'node:crypto';
 import { FairCache, ZkraftError } from '../common/index.ts';
 import { type AuditContext, withOutcome, writeAudit } from './audit.ts';
 import type { Database } from './database.ts';
@@ -17,7 +17,23 @@ const FINGERPRINT_BYTES = 8;
 const SALT_BYTES = 12;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
-const HEADER_BYTES = 1 + FINGERPRINT_BYTES + SALT_BYTES + NONCE_BYTES;
+/** The part of a header from which the record's AES key is derived. */
+const PREFIX_BYTES = 1 + FINGERPRINT_BYTES + SALT_BYTES;
+const HEADER_BYTES = PREFIX_BYTES + NONCE_BYTES;
+/** Maximum number of records that share a salt. A whole batch fits. */
+const SALT_RECORDS_MAX = 1_024;
+
+/** An AES key, and the start of the headers of the records that it encrypts. */
+interface RecordKey {
+  readonly prefix: Uint8Array;
+  readonly key: Buffer;
+}
+
+/** A key with a new salt, and random nonces, of which the first `usedBytes` are spent. */
+interface Salting extends RecordKey {
+  readonly nonces: Buffer;
+  usedBytes: number;
+}
 
 /** Throws `data_corrupt` if `stored` starts with another byte than `format`. `subject` names it in the message. */
 export function checkFormat(subject: string, stored: Uint8Array, format: number): void {
@@ -38,6 +54,9 @@ export class DataKey {
   readonly fingerprint: Buffer;
   readonly #encryptionKey: Buffer;
   readonly #macKey: Buffer;
+  #salting: Salting | undefined;
+  /** The key of the record that was decrypted last. Records that were written together are usually read together. */
+  #lastRead: RecordKey | undefined;
 
   constructor(secret: Uint8Array) {
     const derive = (label: string, bytes: number) =>
@@ -52,19 +71,23 @@ export class DataKey {
    * another.
    */
   encrypt(identity: string, plaintext: Uint8Array): Buffer {
-    const header = Buffer.allocUnsafe(HEADER_BYTES);
-    header.set(this.fingerprint, header.writeUInt8(RECORD_FORMAT));
-    randomFillSync(header, 1 + FINGERPRINT_BYTES);
-    const cipher = createCipheriv(CIPHER, ...this.#keyAndNonce(header)).setAAD(Buffer.from(identity));
-    return Buffer.concat([header, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
+    const salting = this.#currentSalting();
+    const nonce = salting.nonces.subarray(salting.usedBytes, salting.usedBytes + NONCE_BYTES);
+    salting.usedBytes += NONCE_BYTES;
+    const cipher = createCipheriv(CIPHER, salting.key, nonce).setAAD(Buffer.from(identity));
+    return Buffer.concat([salting.prefix, nonce, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
   }
 
   /** Decrypts a record. Throws `data_corrupt` unless this key encrypted these exact bytes for `identity`. */
   decrypt(identity: string, record: Uint8Array): Buffer {
     checkFormat('an encrypted record', record, RECORD_FORMAT);
     try {
+      const isSameSalt = this.#lastRead?.prefix.every((byte, i) => byte === record[i]);
+      if (!isSameSalt) this.#lastRead = this.#derive(new Uint8Array(record.subarray(0, PREFIX_BYTES)));
+      const { key } = this.#lastRead as RecordKey;
+      const nonce = record.subarray(PREFIX_BYTES, HEADER_BYTES);
       const body = record.subarray(HEADER_BYTES);
-      const decipher = createDecipheriv(CIPHER, ...this.#keyAndNonce(record), { authTagLength: TAG_BYTES });
+      const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES });
       decipher.setAAD(Buffer.from(identity)).setAuthTag(body.subarray(-TAG_BYTES));
       const plaintext = decipher.update(body.subarray(0, -TAG_BYTES));
       decipher.final();
@@ -89,14 +112,23 @@ export class DataKey {
   }
 
   /**
-   * Returns the AES key and nonce for a record's header. Each record has its own derived key, because a single AES-GCM
-   * key may encrypt only 2^32 messages with random nonces (NIST SP 800-38D, section 8.3), and a data key is never
-   * replaced.
+   * Returns the key for the next record, with at least one unused nonce. A single AES-GCM key may encrypt only 2^32 messages
+   * with random nonces (NIST SP 800-38D, section 8.3), and a data key is never replaced, so each salt gives another key.
    */
-  #keyAndNonce(header: Uint8Array): [key: Buffer, nonce: Uint8Array] {
-    const nonceStart = HEADER_BYTES - NONCE_BYTES;
-    const key = createHmac('sha256', this.#encryptionKey).update(header.subarray(0, nonceStart)).digest();
-    return [key, header.subarray(nonceStart, HEADER_BYTES)];
+  #currentSalting(): Salting {
+    if (this.#salting !== undefined && this.#salting.usedBytes < this.#salting.nonces.length) return this.#salting;
+    const random = randomBytes(SALT_BYTES + SALT_RECORDS_MAX * NONCE_BYTES);
+    const prefix = Buffer.concat([Buffer.of(RECORD_FORMAT), this.fingerprint, random.subarray(0, SALT_BYTES)]);
+    this.#salting = { nonces: random.subarray(SALT_BYTES), usedBytes: 0, ...this.#derive(prefix) };
+    // Keep no nonces for later: a virtual machine that is resumed twice from one snapshot would use them twice.
+    queueMicrotask(() => {
+      this.#salting = undefined;
+    });
+    return this.#salting;
+  }
+
+  #derive(prefix: Uint8Array): RecordKey {
+    return { prefix, key: createHmac('sha256', this.#encryptionKey).update(prefix).digest() };
   }
 }
 

@@ -38,6 +38,20 @@ describe('DataKey', () => {
     assert.notDeepEqual(new Uint8Array(key.encrypt('row', PLAINTEXT)), record);
   });
 
+  it('at most 1,024 records that are written at once share a salt, and none shares a nonce', async () => {
+    const writer = new DataKey(OLD);
+    const records = Array.from({ length: 1_025 }, (_, i) => writer.encrypt(`row ${i}`, PLAINTEXT));
+    await Promise.resolve();
+    records.push(writer.encrypt('row 1025', PLAINTEXT));
+    const distinct = (some: Buffer[], from: number) =>
+      new Set(some.map((record) => record.toString('hex', from, from + 12))).size;
+    assert.equal(distinct(records.slice(0, 1_024), 9), 1);
+    assert.equal(distinct(records, 9), 3);
+    assert.equal(distinct(records, 21), records.length);
+    for (const i of [0, 1, 1_024, 1_023, 1_025, 0])
+      assert.deepEqual(key.decrypt(`row ${i}`, records[i] as Buffer), PLAINTEXT);
+  });
+
   it('decrypt rejects a modified or truncated record, a wrong record identity and a wrong key', () => {
     const record = key.encrypt('row', PLAINTEXT);
     const corrupt = { code: 'data_corrupt' };
