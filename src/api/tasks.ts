@@ -86,7 +86,7 @@ export const resultsQuery = Type.Object(
         examples: ['99'],
       }),
     ),
-    limit: pageLimit('results', 100),
+    limit: pageLimit('results', 100, 1_000),
     wait: Type.Optional(
       Type.String({
         pattern: '^\\d{1,9}(ms|s|m|h)$',

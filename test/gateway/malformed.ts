@@ -538,10 +538,10 @@ export const MALFORMED: readonly Malformed[] = [
     pieces: request('GET', `/api/v1/tasks/${ID}/results?after=x`),
   },
   {
-    name: 'a request for 101 results per page',
+    name: 'a request for 1,001 results per page',
     code: 'invalid_request',
-    messagePattern: /limit.*1 to 100/,
-    pieces: request('GET', `/api/v1/tasks/${ID}/results?limit=101`),
+    messagePattern: /limit.*1 to 1000/,
+    pieces: request('GET', `/api/v1/tasks/${ID}/results?limit=1001`),
   },
   {
     name: 'an unknown circuit ID',

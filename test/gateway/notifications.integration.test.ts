@@ -14,7 +14,7 @@ import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
 import { type Client, createClient, type Delivery, type EventOptions, type TaskEvent } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
-import { mayHaveMore, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { mayHaveMore, newApiKey, type OwnerEvent, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
@@ -222,6 +222,28 @@ describe('the event stream', () => {
     const stream = await collect(t, (await db.gateway()).alice, { after: '0' });
     await until(() => stream.events.length === 81);
     assert.deepEqual(stream.events.at(-1)?.data.metadata, metadata);
+  });
+
+  test('a stream and the SDK each read a finished batch of 1,000 items in at most two pages', async (t) => {
+    const db = await setUp(t);
+    const { batch } = await db.store.batches.insertBatch(sampleBatch('batch', Array(1_000).fill(1)));
+    const items = await db.sql('SELECT id FROM tasks');
+    await db.project(...items.map(({ id }) => failed.bind(undefined, id)));
+    const eventReads = t.mock.method(Object.getPrototypeOf(db.store.notifications.events), 'read');
+    const resultReads = t.mock.method(Object.getPrototypeOf(db.store.batches), 'batchResults');
+    const { alice } = await db.gateway();
+
+    const stream = await collect(t, alice, { after: '0' });
+    await until(() => stream.events.length === 1_001);
+    const pages: OwnerEvent[][] = await Promise.all(eventReads.mock.calls.map(({ result }) => result));
+    const [first = [], ...others] = pages.filter((page) => page.length > 0);
+    assert.equal(others.length, 1);
+    // Otherwise the stream would wait for the next event before it reads the second page.
+    assert.ok(eventReads.mock.calls.some((call) => call.arguments[2] === first.length));
+
+    let position = 0;
+    for await (const result of alice.batchResults(batch.id)) assert.equal(result.position, position++);
+    assert.deepEqual([position, resultReads.mock.callCount()], [1_000, 1]);
   });
 
   test('an event cannot become visible before an earlier one, and a rollback leaves no gap', async (t) => {

@@ -76,12 +76,11 @@ const LOOKUPS_MAX = 3;
 const LOOKUP_INTERVAL_MS = 150;
 const WAIT_MS = 10 * 60_000;
 const RESULTS_MS = 60 * 60_000;
-/** Minimum interval between requests for batch results, unless the previous response contained a full page. */
+/** Minimum interval between requests for batch results, unless the previous response had `BUSY_PAGE_RESULTS` or more. */
 const RESULTS_INTERVAL_MS = 400;
-/** Number of batch results in a full page. This value equals the gateway's default page size. */
-const PAGE_RESULTS = 100;
-/** The largest page of tasks that the gateway returns. */
-const PAGE_TASKS = 1_000;
+const BUSY_PAGE_RESULTS = 100;
+/** The largest page of tasks or results that the gateway returns. */
+const PAGE_ENTRIES = 1_000;
 /**
  * Delays between long polls that return almost immediately, for example because the gateway allows only very short
  * waits.
@@ -308,7 +307,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     let next = after;
     for (;;) {
       const requestedMs = performance.now();
-      const path = withQuery(pathOf(taskId, '/results'), { after: next });
+      const path = withQuery(pathOf(taskId, '/results'), { after: next, limit: PAGE_ENTRIES });
       // No scope spans a `yield`, after which the caller may drop the iterator.
       const deadline = new AbortScope(signal, checkTimeout(endMs - requestedMs));
       const call = { ...trace, signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY };
@@ -338,7 +337,7 @@ export function createTaskClient(transport: Transport): TaskClient {
       // Pause so that the next request returns more results. One request per result could exceed the gateway's rate
       // limit.
       const remainingMs = RESULTS_INTERVAL_MS - (performance.now() - requestedMs);
-      if (remainingMs > 0 && page.results.length < PAGE_RESULTS) await pause(remainingMs, signal);
+      if (remainingMs > 0 && page.results.length < BUSY_PAGE_RESULTS) await pause(remainingMs, signal);
     }
   }
 
@@ -347,7 +346,7 @@ export function createTaskClient(transport: Transport): TaskClient {
   async function* allTasks(options: TasksQuery & CallOptions = {}): AsyncGenerator<ListedTask, void> {
     let { cursor } = options;
     do {
-      const page = await tasks({ ...options, limit: options.limit ?? PAGE_TASKS, cursor });
+      const page = await tasks({ ...options, limit: options.limit ?? PAGE_ENTRIES, cursor });
       yield* page.tasks;
       cursor = page.next_cursor;
     } while (cursor !== undefined);

@@ -17,9 +17,12 @@ import { type EventStore, mayHaveMore, type OwnerEvent } from '../../store/index
 import type { Authenticator } from '../authentication.ts';
 import { Wakeup } from '../wakeup.ts';
 
-const PAGE_EVENTS = 200;
+/** The largest page that the store's limit on bytes allows for events without metadata. */
+const PAGE_EVENTS = 800;
 /** Minimum interval between two reads of a stream. The interval limits the database load of a client's streams. */
 const READ_INTERVAL_MS = 100;
+/** The interval while a stream sends a backlog, which its client must keep reading. It allows 40,000 events a second. */
+const BACKLOG_INTERVAL_MS = 20;
 const HEARTBEAT_MS = 10_000;
 
 const schema = {
@@ -74,8 +77,10 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
       position = page.at(-1)?.id ?? position;
       const wanted = page.filter(({ type }) => types.includes(type));
       if (wanted.length > 0) yield wanted.map((event) => message(event.type, event.id, event)).join('');
-      if (mayHaveMore(page, PAGE_EVENTS)) wakeup.wake();
-      await wakeup.wait(READ_INTERVAL_MS, heartbeatAtMs - performance.now());
+      const isBehind = mayHaveMore(page, PAGE_EVENTS);
+      if (isBehind) wakeup.wake();
+      const intervalMs = isBehind && wanted.length > 0 ? BACKLOG_INTERVAL_MS : READ_INTERVAL_MS;
+      await wakeup.wait(intervalMs, heartbeatAtMs - performance.now());
     }
   }
 

@@ -336,7 +336,7 @@ function messageFor(row: SubmittedTask | BatchRow, created: boolean): string {
   return `${row.size} ${subject} queued for proving; read the proofs at /api/v1/tasks/${row.id}/results`;
 }
 
-/** Number of published leaves or public signals at which a page ends. It keeps a response below about 5 MB. */
+/** Number of published leaves, public signals and trees at which a page ends. It keeps a response below about 7 MB. */
 const RESULTS_VALUES_MAX = 16_384;
 
 /**
@@ -384,8 +384,12 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const items = withinValueLimit(page.items);
       const lastPosition = after + items.length;
       const results = [];
-      // The lookup is cached. The items share one version, except in a transition chain.
-      for (const item of items) results.push(describeBatchItem(item, await deps.circuits.pinnedBy(item), request));
+      let circuit: PinnedCircuit | undefined;
+      for (const item of items) {
+        // The items share one version, except in a transition chain.
+        if (item.circuit_digest !== circuit?.digest) circuit = await deps.circuits.pinnedBy(item);
+        results.push(describeBatchItem(item, circuit, request));
+      }
       return successBody(request, {
         task_id: id,
         size: page.size,
@@ -399,8 +403,10 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
 /** Returns the first items that together have at most `RESULTS_VALUES_MAX` values. */
 function withinValueLimit(items: readonly ItemResult[]): readonly ItemResult[] {
   let values = 0;
-  for (const [i, { link, public_signals: signals }] of items.entries()) {
+  for (const [i, { link, public_signals: signals, trees }] of items.entries()) {
     values += link?.type === 'append' ? link.leaves.length : (signals?.length ?? 0) / ELEMENT_BYTES;
+    // An item's first tree belongs to its fixed size.
+    values += Math.max(0, (trees?.length ?? 0) - 1);
     if (values > RESULTS_VALUES_MAX) return items.slice(0, i);
   }
   return items;
