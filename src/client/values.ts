@@ -71,8 +71,14 @@ export type SignalValue =
 export type CircuitInput = Readonly<Record<string, SignalValue>>;
 
 /** Returns JSON in which each bigint is a decimal string. */
-export const jsonOf = (value: unknown): string =>
-  JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item));
+export function jsonOf(value: unknown): string {
+  try {
+    // A replacer is several times slower, and most values have no bigint.
+    return JSON.stringify(value);
+  } catch {
+    return JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item));
+  }
+}
 
 export const NESTING_MAX = 64;
 
@@ -106,9 +112,10 @@ export function exactJson(value: unknown, field: string, depth = 0): unknown {
   if (typeof value !== 'object' || Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) !== null) {
     throw invalid('must be a string, a bigint, a number, a boolean, an array or a plain object');
   }
-  return Object.fromEntries(
-    Object.entries(value).map(([name, item]) => [name, exactJson(item, `${field}.${name}`, depth + 1)]),
-  );
+  // The copy has every key as its own property, so even an assignment to `__proto__` only sets a value.
+  const copy: Record<string, unknown> = { ...value };
+  for (const name of Object.keys(copy)) copy[name] = exactJson(copy[name], `${field}.${name}`, depth + 1);
+  return copy;
 }
 
 /** The contents of a `.wtns` file, as bytes or in base64. A string is never a path. */

@@ -167,10 +167,10 @@ export class Terminal {
     const meter = new ProgressMeter();
     let intervalMs = LINE_INTERVAL_MS_MIN;
     let printedMs = performance.now();
+    const isDue = (): boolean => performance.now() - printedMs >= intervalMs;
     const log = (text: string): void => {
-      const nowMs = performance.now();
-      if (nowMs - printedMs < intervalMs) return;
-      printedMs = nowMs;
+      if (!isDue()) return;
+      printedMs = performance.now();
       intervalMs = Math.min(2 * intervalMs, LINE_INTERVAL_MS_MAX);
       this.note(`${title}: ${text}`);
     };
@@ -178,8 +178,11 @@ export class Terminal {
       update: (fraction, stage) => {
         if (logsStages) log(meter.describeStage(fraction, stage, performance.now()));
       },
-      count: (done, total, unit, perSecond) =>
-        log(meter.describeCount(done, total, unit, performance.now(), perSecond)),
+      count: (done, total, unit, perSecond) => {
+        // The meter needs every report only if it measures the rate.
+        if (perSecond === undefined || isDue())
+          log(meter.describeCount(done, total, unit, performance.now(), perSecond));
+      },
       stop: () => {},
     };
   }

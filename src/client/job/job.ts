@@ -236,9 +236,11 @@ export function checkTemplateRows(
 
 /** Returns the fields of a batch that proves the requests of a template's rows. `pin` can change each path. */
 export function batchOf(template: Template, items: readonly RowRequest[], pin = (path: PathSelector) => path) {
-  const paths = items.map(({ paths = {} }) =>
-    Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pin(path)])),
-  );
+  const paths = items.map((item) => {
+    const pinned = { ...item.paths };
+    for (const name of Object.keys(pinned)) pinned[name] = pin(pinned[name] as PathSelector);
+    return pinned;
+  });
   return {
     inputs: items.map((item) => item.input),
     paths: template.paths && paths,

@@ -439,8 +439,9 @@ class BatchWindow<Item> {
     for await (const result of client.batchResults(taskId, options)) {
       if (result.position !== next) return;
       next += 1;
+      const { task_id: taskId, proof, public_signals: publicSignals, named_public_signals, error } = result;
       const code = result.status === 'cancelled' ? CANCELLED : result.code;
-      yield { taskId: result.task_id, publicSignals: result.public_signals, ...result, code } as JobResult;
+      yield { taskId, proof, publicSignals, named_public_signals, code, error } as JobResult;
     }
   }
 

@@ -11,7 +11,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
+import { createReadStream } from 'node:fs';
 import { readdir, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { calldataToJson, type Groth16Proof, splitLines, toCalldata, ZkraftError } from '../../common/core/index.ts';
@@ -32,6 +32,7 @@ import {
 } from '../../common/node/index.ts';
 import { parseObject } from '../transport/transport.ts';
 import { type DigestWithout, FailedRows, type FailedRowsRecord } from './corrections.ts';
+import { LineAppender } from './line-appender.ts';
 
 /** A line has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */
 const RESULT_LINE_CHARS_MAX = 2 * 1024 * 1024;
@@ -108,7 +109,10 @@ export interface JobPass {
   wasRejected(offset: number): boolean;
   /** Reports rows that the gateway has rejected, by their offset in `rows`, ahead of their turn for `append`. */
   reject(failures: ReadonlyMap<number, JobResult>): Promise<void>;
-  /** Records the result of the next row. `isKept` says that the proof was generated before this run. */
+  /**
+   * Records the result of the next row. `isKept` says that the proof was generated before this run. Proofs that arrive together are
+   * written together, before the event loop continues. If that fails, the next call throws.
+   */
   append(result: JobResult, isKept?: boolean): void;
 }
 
@@ -427,17 +431,7 @@ export class JobDirectory {
       await this.#saveFailedRows();
       for (const [offset, failure] of failures) this.#report(rows[offset] as number, failure);
     };
-    let file: number | undefined;
-    // The file is opened at the first result, because until then `path` can belong to the job that a restart replaces.
-    const write = (action: (file: number) => void): void => {
-      this.#lock.check();
-      try {
-        file ??= openSync(path, 'a', FILE_MODE);
-        action(file);
-      } catch (error) {
-        throw diskFailure(error, path, 'file_invalid');
-      }
-    };
+    const file = new LineAppender(path, this.#lock, FILE_MODE);
     const append = (result: JobResult, isKept = false): void => {
       const { proof, publicSignals, named_public_signals, taskId, code, error } = result;
       const row = rows[done] as number;
@@ -457,7 +451,9 @@ export class JobDirectory {
         code,
         error,
       });
-      write((fd) => appendFileSync(fd, `${line}\n`));
+      file.append(line);
+      // A failure is reported only once it has been written.
+      if (proof === undefined) file.flush();
       this.#track(row, proof !== undefined, code);
       this.#saveFailedRows();
       if (proof === undefined) {
@@ -472,11 +468,11 @@ export class JobDirectory {
     try {
       if (done < rows.length)
         await prove({ name, rows, done, retriesCancelled, provedFrom, wasRejected, reject, append });
-      write(fsyncSync);
+      file.sync();
       this.#failedRows.endPass(name);
     } finally {
       hasEnded = true;
-      if (file !== undefined) closeSync(file);
+      file.close();
     }
     return tally;
   }

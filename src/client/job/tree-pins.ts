@@ -52,12 +52,8 @@ export class TreePins {
   apply<At extends TreeSelector>(at: At): At {
     const { tree_id } = this.#current.get(at.tree_id) as Tree;
     if (at.version !== undefined || at.root !== undefined) return { ...at, tree_id };
-    return {
-      ...at,
-      tree_id,
-      version: this.#pins.get(pinName(tree_id, at.tree_tag))?.used.version,
-      tree_tag: undefined,
-    };
+    const version = this.#pins.get(pinName(tree_id, at.tree_tag))?.used.version;
+    return Object.assign({}, at, { tree_id, version, tree_tag: undefined });
   }
 
   /** Returns a clause for each version that a new job would not use. */

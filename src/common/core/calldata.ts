@@ -22,6 +22,7 @@ export type Calldata = [a: Pair<bigint>, b: Pair<Pair<bigint>>, c: Pair<bigint>,
 export type CalldataJson = [a: Pair<Word>, b: Pair<Pair<Word>>, c: Pair<Word>, publicSignals: Word[]];
 
 const INTEGER = /^(?:\d{1,78}|0x[\da-f]{1,64})$/i;
+const WORD_END = 1n << 256n;
 
 /**
  * Returns the arguments for `verifier.verifyProof(...toCalldata(proof, publicSignals))`. Throws `proof_malformed` or
@@ -70,6 +71,6 @@ export function formatCalldata(args: Calldata | CalldataJson): string {
 function word(value: unknown, field: string, code: ErrorCode): bigint {
   const isExact = typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value);
   const integer = isExact && INTEGER.test(String(value)) ? BigInt(String(value)) : undefined;
-  if (integer !== undefined && integer < 1n << 256n) return integer;
+  if (integer !== undefined && integer < WORD_END) return integer;
   throw new ZkraftError(code, `${field} must be an integer from 0 to 2^256 - 1, as a decimal or 0x string`, { field });
 }
