@@ -25,6 +25,11 @@ export function fromBytesBE(bytes: Uint8Array): bigint {
   return value;
 }
 
+/** Like `fromBytesBE`, for the 32 bytes at offset `at`. */
+export const readElement = (view: DataView, at: number): bigint =>
+  (((view.getBigUint64(at) << 64n) | view.getBigUint64(at + 8)) << 128n) |
+  ((view.getBigUint64(at + 16) << 64n) | view.getBigUint64(at + 24));
+
 /** Writes `value`, which must be in [0, 2^256), as 32 big-endian bytes at offset `at`. */
 export function writeElement(bytes: Uint8Array, at: number, value: bigint): void {
   scratchView.setBigUint64(0, value >> 192n);
@@ -57,14 +62,14 @@ export function unpackElements(bytes: Uint8Array, field: string): bigint[] {
     );
   }
   const view = viewOf(bytes);
-  return Array.from({ length: bytes.length / ELEMENT_BYTES }, (_, i) => {
-    const at = i * ELEMENT_BYTES;
-    let value = view.getBigUint64(at);
-    for (let limb = 8; limb < ELEMENT_BYTES; limb += 8) value = (value << 64n) | view.getBigUint64(at + limb);
+  const values: bigint[] = [];
+  for (let i = 0; i < bytes.length / ELEMENT_BYTES; i++) {
+    const value = readElement(view, i * ELEMENT_BYTES);
     if (value >= R)
       throw new ZkraftError('invalid_input', `${field}[${i}] is not below r, the order of BN254's scalar field`, {
         field,
       });
-    return value;
-  });
+    values.push(value);
+  }
+  return values;
 }

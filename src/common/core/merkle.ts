@@ -78,8 +78,10 @@ export function pathOf(
   const { shape, size, root } = state;
   const siblings: bigint[] = [];
   const pathIndices: number[] = [];
-  for (let height = 0, index = leafIndex; height < depthOf(state); height++, index >>= 1) {
-    const isStored = (index ^ 1) < widthAt(size, height);
+  const depth = depthOf(state);
+  for (let height = 0, index = leafIndex, width = size; height < depth; height++, index >>= 1) {
+    const isStored = (index ^ 1) < width;
+    width = Math.ceil(width / 2);
     if (!isStored && shape.kind === 'lean') continue;
     siblings.push(isStored ? nodeAt(height, index ^ 1) : (zeroRoots[height] as bigint));
     pathIndices.push(index & 1);

@@ -64,7 +64,9 @@ function removeNulls(value: unknown, schema: Schema | boolean | undefined): void
   const { properties = {}, required = [], additionalProperties } = schema;
   // An object such as a Merkle path has further optional fields, which its schema does not list.
   const unnamedField = additionalProperties === true && Object.keys(properties).length > 0 ? {} : undefined;
-  for (const [name, item] of Object.entries(value)) {
+  for (const name of Object.keys(value)) {
+    const item: unknown = value[name as keyof object];
+    if (typeof item !== 'object') continue;
     const field = Object.hasOwn(properties, name) ? properties[name] : unnamedField;
     const isAbsent = item === null && field !== undefined && !required.includes(name) && !keepsNull(field);
     if (isAbsent) Reflect.deleteProperty(value, name);

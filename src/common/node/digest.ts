@@ -58,14 +58,18 @@ export async function slicedSha256Hex(bytes: Uint8Array): Promise<string> {
  * Returns the SHA-256 digest of JSON data that may also contain bigints and byte arrays. The digest does not depend on the
  * order of an object's fields, or on fields that are undefined.
  */
-export const canonicalHash = (value: unknown): Uint8Array => sha256(canonicalText(value));
+export const canonicalHash = (value: unknown): Uint8Array => Buffer.from(sha256Hex(canonicalText(value)), 'hex');
 
 function canonicalText(value: unknown): string {
   if (typeof value === 'bigint') return `n${value.toString(16)}`;
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value ?? null);
+  if (value === undefined || value === null) return 'null';
+  if (typeof value !== 'object') return JSON.stringify(value);
   if (value instanceof Uint8Array) return `b${sha256Hex(value)}`;
-  if (Array.isArray(value)) return `[${value.map(canonicalText)}]`;
-  const fields = Object.entries(value).filter(([, item]) => item !== undefined);
-  fields.sort(([a], [b]) => (a < b ? -1 : 1));
-  return `{${fields.map(([name, item]) => `${JSON.stringify(name)}:${canonicalText(item)}`)}}`;
+  if (Array.isArray(value)) return `[${value.map(canonicalText).join()}]`;
+  let fields = '';
+  for (const name of Object.keys(value).sort()) {
+    const item: unknown = value[name as keyof object];
+    if (item !== undefined) fields += `${fields && ','}${JSON.stringify(name)}:${canonicalText(item)}`;
+  }
+  return `{${fields}}`;
 }

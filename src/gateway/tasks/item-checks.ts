@@ -80,10 +80,11 @@ export class ItemChecks {
   ): Promise<(To | undefined)[]> {
     const converted = new Array<To | undefined>(items.length).fill(undefined);
     let turnStartMs = performance.now();
-    for (const [position, item] of items.entries()) {
+    for (let position = 0; position < items.length; position++) {
       if (this.isRejected(position)) continue;
       try {
-        converted[position] = await convert(item as From, position);
+        const result = convert(items[position] as From, position);
+        converted[position] = result instanceof Promise ? await result : result;
       } catch (thrown) {
         this.reject(position, thrown);
       }

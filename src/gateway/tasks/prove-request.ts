@@ -102,7 +102,7 @@ export async function parseProveRequest(
   const itemHashes: Uint8Array[] = [];
   const parsed = await mapInputs(async (item, i) => {
     const { signals, expected } = await encode(paths.withPlaceholders(item, i));
-    for (const [name, value] of Object.entries(item.input)) checkChecksums(value, `input.${name}`);
+    for (const name of Object.keys(item.input)) checkChecksums(item.input[name], `input.${name}`);
     checkChecksums(item.expected, 'expected_public_signals');
     itemHashes.push(canonicalHash([Buffer.concat(signals.map(({ record }) => record)), expected]));
     // An item with references is encoded again, with their values.

@@ -73,7 +73,8 @@ interface Selector {
 }
 
 /** A path that has been read, without padding. The paths of one tree version share their `tree` object. */
-interface FoundPath extends Partial<TreePath & SparsePath> {
+interface FoundPath {
+  readonly path: Partial<TreePath & SparsePath>;
   readonly siblings: readonly bigint[];
   readonly tree: UsedTree;
   readonly shape: TreeShape;
@@ -83,22 +84,22 @@ type FieldValue = bigint | number | boolean | readonly (bigint | number)[];
 
 /** The numeric and boolean fields of the path responses, and `length`. Undefined if a kind of tree lacks the field. */
 const FIELDS = new Map<string, (path: FoundPath) => FieldValue | undefined>([
-  ['root', ({ root }) => root],
-  ['leaf', ({ leaf }) => leaf],
-  ['leaf_index', ({ leafIndex }) => leafIndex],
+  ['root', ({ path }) => path.root],
+  ['leaf', ({ path }) => path.leaf],
+  ['leaf_index', ({ path }) => path.leafIndex],
   ['siblings', ({ siblings }) => siblings],
-  ['path_indices', ({ pathIndices }) => pathIndices],
-  ['index', ({ index }) => index],
+  ['path_indices', ({ path }) => path.pathIndices],
+  ['index', ({ path }) => path.index],
   ['version', ({ tree }) => tree.version],
   ['zero_value', ({ shape }) => (shape.kind === 'sparse' ? undefined : zeroValueOf(shape))],
   ['length', ({ siblings }) => siblings.length],
-  ['key', ({ key }) => key],
-  ['exists', ({ exists }) => exists],
-  ['value', ({ value }) => value],
-  ['old_key', ({ oldKey }) => oldKey],
-  ['old_value', ({ oldValue }) => oldValue],
-  ['is_old0', ({ isOld0 }) => isOld0],
-  ['fnc', ({ exists }) => (exists === undefined ? undefined : !exists)],
+  ['key', ({ path }) => path.key],
+  ['exists', ({ path }) => path.exists],
+  ['value', ({ path }) => path.value],
+  ['old_key', ({ path }) => path.oldKey],
+  ['old_value', ({ path }) => path.oldValue],
+  ['is_old0', ({ path }) => path.isOld0],
+  ['fnc', ({ path }) => (path.exists === undefined ? undefined : !path.exists)],
 ]);
 const FIELD_NAMES = [...FIELDS.keys()];
 
@@ -133,6 +134,7 @@ export interface ExpansionLimits {
 /** The paths of one request. `position` is always that of an input in the request. */
 export class RequestPaths {
   readonly #items: readonly (readonly Selector[])[];
+  readonly #selectors: readonly Selector[];
   readonly #submitter: Submitter;
   readonly #deps: PathDependencies;
   readonly #found = new Map<Selector, FoundPath>();
@@ -146,9 +148,10 @@ export class RequestPaths {
   ): Promise<RequestPaths> {
     const { itemChecks } = submitter;
     const items = await itemChecks.map(paths, (named, position) =>
-      Object.entries(named)
-        .sort(([a], [b]) => (a < b ? -1 : 1))
-        .map(([name, path]): Selector => {
+      Object.keys(named)
+        .sort()
+        .map((name): Selector => {
+          const path = named[name] as PathSelector;
           const field = `paths${itemChecks.isBatch ? `[${position}]` : ''}.${name}`;
           const target = readTarget(path, field);
           return {
@@ -171,9 +174,11 @@ export class RequestPaths {
 
   private constructor(items: readonly (readonly Selector[])[], submitter: Submitter, deps: PathDependencies) {
     this.#items = items;
+    this.#selectors = items.flat();
     this.#submitter = submitter;
     this.#deps = deps;
-    if (new Set(this.#items.flat().map(({ tree, at }) => sourceKey(tree, at))).size > SOURCES_MAX) {
+    const firsts = this.#selectors.filter((selector, i, all) => !hasSameSource(selector, all[i - 1]));
+    if (new Set(firsts.map(({ tree, at }) => sourceKey(tree, at))).size > SOURCES_MAX) {
       const problem = `names more than ${SOURCES_MAX} different trees, versions and roots; split the batch`;
       throw fieldError('invalid_request', 'paths', problem);
     }
@@ -197,14 +202,19 @@ export class RequestPaths {
    */
   async read(): Promise<void> {
     const { owner, admission } = this.#submitter;
-    const selectors = this.#items.flat();
+    const selectors = this.#selectors;
     const leaves = selectors.filter(({ target }) => !('key' in target));
     admission.reserve(selectors.length * PATH_BYTES + Math.min(leaves.length, READ_PATHS_MAX) * PAGES_BYTES);
     // A tree is opened once, whether it is given by name or by ID. That fixes the version of all paths that name none.
     const opened = new Map<string, StoredTree>();
     const missing = new Map<string, ZkraftError>();
     const sources = new Map<string, { tree: StoredTree; at: VersionSelector; selectors: Selector[] }>();
+    let last: Selector[] = [];
     for (const selector of selectors) {
+      if (hasSameSource(selector, last.at(-1))) {
+        last.push(selector);
+        continue;
+      }
       const current =
         opened.get(selector.tree) ??
         missing.get(selector.tree) ??
@@ -223,7 +233,8 @@ export class RequestPaths {
       const key = sourceKey(tree.id, at);
       const source = sources.get(key) ?? { tree, at, selectors: [] };
       sources.set(key, source);
-      source.selectors.push(selector);
+      last = source.selectors;
+      last.push(selector);
     }
     for (const source of sources.values()) await this.#readSource(source.tree, source.at, source.selectors);
   }
@@ -259,7 +270,7 @@ export class RequestPaths {
           const error = fieldError('invalid_input', field, 'is less than the length of the path', 'raise it');
           itemChecks.reject(selector.position, error);
         }
-        this.#found.set(selector, { tree, shape, ...path, siblings });
+        this.#found.set(selector, { tree, shape, path, siblings });
       }
     }
   }
@@ -329,12 +340,16 @@ export class RequestPaths {
       limits.addValues(length);
       return length === value.length ? value : value.concat(new Array(length - value.length).fill(0));
     });
-    return { ...replaced, ...(unpadded && { unpadded }) };
+    return unpadded ? { unpadded, ...replaced } : replaced;
   }
 
-  /** Returns the tree versions that one input uses, or that the whole request uses, after `read`. */
+  /**
+   * Returns the tree versions that the whole request uses, or that one input uses, after `read`. Returns undefined for an
+   * input that uses the request's only version.
+   */
   treesOf(position?: number): TreeReference[] | undefined {
-    const selectors = position === undefined ? this.#items.flat() : (this.#items[position] ?? []);
+    const selectors = position === undefined ? this.#selectors : (this.#items[position] ?? []);
+    if (position !== undefined && selectors.length > 0 && this.#trees.size === 1) return undefined;
     const trees = new Set(selectors.map((selector) => (this.#found.get(selector) as FoundPath).tree));
     return this.#trees.size === 0 ? undefined : [...trees].map(({ tree_id: id, version }) => ({ id, version }));
   }
@@ -343,8 +358,8 @@ export class RequestPaths {
   provingOrder(): number[] {
     const numbers = new Map([...this.#trees.values()].map((tree, number) => [tree, number]));
     const endOf = (selector: Selector) => {
-      const { tree, leafIndex, key } = this.#found.get(selector) as FoundPath;
-      return { treeNumber: numbers.get(tree), leafIndex, key };
+      const { tree, path } = this.#found.get(selector) as FoundPath;
+      return { treeNumber: numbers.get(tree), leafIndex: path.leafIndex, key: path.key };
     };
     return provingOrder(this.#items.map((selectors) => selectors.map(endOf)));
   }
@@ -394,16 +409,19 @@ export function readMember({ leaf, row }: Pick<PathSelector, 'leaf' | 'row'>, pa
   return { row: row.map((value, i) => parseTreeValue(value, `${field}[${i}]`, 'invalid_leaf')), field };
 }
 
+const VERSION_FIELDS = ['version', 'root', 'tree_tag'] as const;
+
 /** Reads the tree version that a part of a request selects. `parent` is as in `readTarget`. */
 export function readVersion(
-  { version, root, tree_tag }: Pick<PathSelector, 'version' | 'root' | 'tree_tag'>,
+  part: Pick<PathSelector, (typeof VERSION_FIELDS)[number]>,
   parent: string,
 ): VersionSelector {
-  const [first, second] = Object.entries({ version, root, tree_tag }).filter(([, value]) => value !== undefined);
+  const [first, second] = VERSION_FIELDS.filter((name) => part[name] !== undefined);
   if (first && second) {
-    const problem = `and ${first[0]} were sent together; send at most one of them`;
-    throw fieldError('invalid_request', childField(parent, second[0]), problem);
+    const problem = `and ${first} were sent together; send at most one of them`;
+    throw fieldError('invalid_request', childField(parent, second), problem);
   }
+  const { version, root, tree_tag } = part;
   if (tree_tag !== undefined) return { tag: tree_tag, tagField: 'tree_tag' };
   return root === undefined ? { version } : { root: parseElement(root, childField(parent, 'root'), 'invalid_request') };
 }
@@ -429,8 +447,11 @@ function replaceReferences(
     if (Array.isArray(value)) return value.map((element, i) => copy(element, `${name}[${i}]`, false));
     return typeof value === 'object' && value !== null ? copyFields(value, `${name}.`) : value;
   };
-  const copyFields = (bus: object, prefix: string) =>
-    Object.fromEntries(Object.entries(bus).map(([name, value]) => [name, copy(value, prefix + name, true)]));
+  const copyFields = (bus: object, prefix: string) => {
+    const fields: Record<string, unknown> = { ...bus };
+    for (const name of Object.keys(fields)) fields[name] = copy(fields[name], prefix + name, true);
+    return fields;
+  };
   // The public signals are a flat list, so an array takes as many positions as it has values.
   const list = isReference(expected) ? [expected] : expected;
   const flatten = (value: unknown, i: number) =>
@@ -444,6 +465,10 @@ const orItemError = <T>(work: Promise<T>): Promise<T | ZkraftError> =>
 
 const sourceKey = (tree: string, { version, root, tag }: VersionSelector): string =>
   `${tree} ${version} ${root} ${tag}`;
+
+/** Returns whether two paths name the same tree version in the same way, as the paths of a batch usually do. */
+const hasSameSource = ({ tree, at }: Selector, other: Selector | undefined): boolean =>
+  tree === other?.tree && at.version === other.at.version && at.root === other.at.root && at.tag === other.at.tag;
 
 const describeTree = ({ id, name, version, root }: StoredTree): UsedTree => ({
   tree_id: id,

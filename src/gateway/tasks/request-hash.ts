@@ -24,10 +24,8 @@ function parseElements(value: unknown, schema: Schema | boolean | undefined): un
   if (Array.isArray(value)) return value.map((item) => parseElements(item, schema.items));
   if (typeof value !== 'object' || value === null) return value;
   const { properties, additionalProperties } = schema;
-  return Object.fromEntries(
-    Object.entries(value).map(([name, item]) => [
-      name,
-      parseElements(item, properties?.[name] ?? additionalProperties),
-    ]),
-  );
+  const copy: Record<string, unknown> = { ...value };
+  for (const name of Object.keys(copy))
+    copy[name] = parseElements(copy[name], properties?.[name] ?? additionalProperties);
+  return copy;
 }

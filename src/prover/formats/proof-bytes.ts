@@ -6,7 +6,7 @@
  */
 
 import type { Groth16Proof } from '../../common/core/index.ts';
-import { ELEMENT_BYTES, fromBytesBE, packElements, ZkraftError } from '../../common/core/index.ts';
+import { ELEMENT_BYTES, packElements, readElement, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { rejectField } from '../bn254/index.ts';
 
 export const PROOF_BYTES = 8 * ELEMENT_BYTES;
@@ -39,7 +39,8 @@ export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
       field: 'proof',
     });
   }
-  const at = (i: number): string => fromBytesBE(bytes.subarray(32 * i, 32 * (i + 1))).toString();
+  const view = viewOf(bytes);
+  const at = (i: number): string => readElement(view, 32 * i).toString();
   return {
     pi_a: [at(0), at(1), '1'],
     pi_b: [
