@@ -175,11 +175,16 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const projection = openPool({
     ...singleConnection,
     transactionTimeoutMs: limits.statementTimeoutMs,
-    // Replan the prepared statement on every execution, because a cached generic plan ignores table growth.
-    plannerSettings: { plan_cache_mode: 'force_custom_plan' },
+    // Replan the prepared statement on every execution, because a cached generic plan ignores table growth. The planner
+    // underestimates a scan of all tasks, most of whose rows are dead versions.
+    plannerSettings: { plan_cache_mode: 'force_custom_plan', enable_hashjoin: 'off', enable_mergejoin: 'off' },
     applicationName: PROJECTION_CONNECTION,
   });
-  const queue = openPool({ ...singleConnection, plannerSettings: { enable_sort: 'off' } });
+  // Planning the query for ready tasks would take longer than running it. These settings leave only one plan.
+  const queue = openPool({
+    ...singleConnection,
+    plannerSettings: { enable_sort: 'off', enable_seqscan: 'off', plan_cache_mode: 'force_generic_plan' },
+  });
   const observer = openPool(singleConnection);
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);
