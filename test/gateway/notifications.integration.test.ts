@@ -224,9 +224,10 @@ describe('the event stream', () => {
     assert.deepEqual(stream.events.at(-1)?.data.metadata, metadata);
   });
 
-  test('a stream and the SDK each read a finished batch of 1,000 items in at most two pages', async (t) => {
+  test('a stream reads the events of 2,000 items in two pages, and the SDK reads the results of a batch in one', async (t) => {
     const db = await setUp(t);
     const { batch } = await db.store.batches.insertBatch(sampleBatch('batch', Array(1_000).fill(1)));
+    await db.store.batches.insertBatch(sampleBatch('other', Array(1_000).fill(2)));
     const items = await db.sql('SELECT id FROM tasks');
     await db.project(...items.map(({ id }) => failed.bind(undefined, id)));
     const eventReads = t.mock.method(Object.getPrototypeOf(db.store.notifications.events), 'read');
@@ -234,7 +235,7 @@ describe('the event stream', () => {
     const { alice } = await db.gateway();
 
     const stream = await collect(t, alice, { after: '0' });
-    await until(() => stream.events.length === 1_001);
+    await until(() => stream.events.length === 2_002);
     const pages: OwnerEvent[][] = await Promise.all(eventReads.mock.calls.map(({ result }) => result));
     const [first = [], ...others] = pages.filter((page) => page.length > 0);
     assert.equal(others.length, 1);

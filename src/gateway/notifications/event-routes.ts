@@ -17,11 +17,11 @@ import { type EventStore, mayHaveMore, type OwnerEvent } from '../../store/index
 import type { Authenticator } from '../authentication.ts';
 import { Wakeup } from '../wakeup.ts';
 
-/** The largest page that the store's limit on bytes allows for events without metadata. */
-const PAGE_EVENTS = 800;
+/** With `READ_INTERVAL_MS`, a stream that skips all events still passes 12,000 a second. */
+const PAGE_EVENTS = 1_200;
 /** Minimum interval between two reads of a stream. The interval limits the database load of a client's streams. */
 const READ_INTERVAL_MS = 100;
-/** The interval while a stream sends a backlog, which its client must keep reading. It allows 40,000 events a second. */
+/** The interval while a stream sends a backlog, which its client must keep reading. Metadata makes the pages short. */
 const BACKLOG_INTERVAL_MS = 20;
 const HEARTBEAT_MS = 10_000;
 
