@@ -7,6 +7,8 @@ import type { Row } from '../../harness/report.ts';
 import { significant, sum } from '../../harness/statistics.ts';
 
 const SAMPLE_MS = 100;
+/** Longest time for reading the events of a job, which has up to a million rows. */
+const EVENTS_MS_MAX = 10 * 60_000;
 
 /** The CPU times of a whole job. A time is 0 on a system that does not report it. */
 export interface JobCosts {
@@ -93,8 +95,9 @@ export async function withBackendCpu<Result>(
 export async function eventsPerSecond(url: string, rows: number, signal: AbortSignal): Promise<number> {
   const startedMs = performance.now();
   let count = 0;
-  for await (const { type, data } of createClient({ url }).events({ after: '0', signal })) {
-    if (type === 'task.completed' && data.batch_id !== undefined) count += 1;
+  const limit = AbortSignal.any([signal, AbortSignal.timeout(EVENTS_MS_MAX)]);
+  for await (const { type } of createClient({ url }).events({ after: '0', signal: limit })) {
+    if (type === 'item.completed') count += 1;
     if (count === rows) break;
   }
   return (1_000 * rows) / (performance.now() - startedMs);
