@@ -14,7 +14,7 @@ import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
 import { type Client, createClient, type Delivery, type EventOptions, type TaskEvent } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
-import { mayHaveMore, newApiKey, type OwnerEvent, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { type EventStore, mayHaveMore, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
@@ -230,13 +230,13 @@ describe('the event stream', () => {
     await db.store.batches.insertBatch(sampleBatch('other', Array(1_000).fill(2)));
     const items = await db.sql('SELECT id FROM tasks');
     await db.project(...items.map(({ id }) => failed.bind(undefined, id)));
-    const eventReads = t.mock.method(Object.getPrototypeOf(db.store.notifications.events), 'read');
+    const eventReads = t.mock.method(Object.getPrototypeOf(db.store.notifications.events) as EventStore, 'read');
     const resultReads = t.mock.method(Object.getPrototypeOf(db.store.batches), 'batchResults');
     const { alice } = await db.gateway();
 
     const stream = await collect(t, alice, { after: '0' });
     await until(() => stream.events.length === 2_002);
-    const pages: OwnerEvent[][] = await Promise.all(eventReads.mock.calls.map(({ result }) => result));
+    const pages = await Promise.all(eventReads.mock.calls.map(({ result }) => result ?? []));
     const [first = [], ...others] = pages.filter((page) => page.length > 0);
     assert.equal(others.length, 1);
     // Otherwise the stream would wait for the next event before it reads the second page.

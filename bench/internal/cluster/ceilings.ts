@@ -31,7 +31,7 @@ export function ceilingsOf(costs: JobCosts): { ceilings: Row[]; lowest: Row | un
     name,
     figures: { rows_per_s: significant(rate), ...more },
   });
-  // The other threads also collect garbage and write the Raft log, so the verifier's ceiling is underestimated.
+  // The other threads also compile code, collect garbage and write the Raft log, so the verifier's ceiling is underestimated.
   const threadRate = rateOf(leader && leader.allMs - leader.mainThreadMs);
   const all = [
     row("the leader's main thread", rateOf(leader?.mainThreadMs)),
