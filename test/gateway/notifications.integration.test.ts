@@ -14,7 +14,7 @@ import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
 import { type Client, createClient, type Delivery, type EventOptions, type TaskEvent } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
-import { mayHaveMore, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { type EventStore, mayHaveMore, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
@@ -222,6 +222,29 @@ describe('the event stream', () => {
     const stream = await collect(t, (await db.gateway()).alice, { after: '0' });
     await until(() => stream.events.length === 81);
     assert.deepEqual(stream.events.at(-1)?.data.metadata, metadata);
+  });
+
+  test('a stream reads the events of 2,000 items in two pages, and the SDK reads the results of a batch in one', async (t) => {
+    const db = await setUp(t);
+    const { batch } = await db.store.batches.insertBatch(sampleBatch('batch', Array(1_000).fill(1)));
+    await db.store.batches.insertBatch(sampleBatch('other', Array(1_000).fill(2)));
+    const items = await db.sql('SELECT id FROM tasks');
+    await db.project(...items.map(({ id }) => failed.bind(undefined, id)));
+    const eventReads = t.mock.method(Object.getPrototypeOf(db.store.notifications.events) as EventStore, 'read');
+    const resultReads = t.mock.method(Object.getPrototypeOf(db.store.batches), 'batchResults');
+    const { alice } = await db.gateway();
+
+    const stream = await collect(t, alice, { after: '0' });
+    await until(() => stream.events.length === 2_002);
+    const pages = await Promise.all(eventReads.mock.calls.map(({ result }) => result ?? []));
+    const [first = [], ...others] = pages.filter((page) => page.length > 0);
+    assert.equal(others.length, 1);
+    // Otherwise the stream would wait for the next event before it reads the second page.
+    assert.ok(eventReads.mock.calls.some((call) => call.arguments[2] === first.length));
+
+    let position = 0;
+    for await (const result of alice.batchResults(batch.id)) assert.equal(result.position, position++);
+    assert.deepEqual([position, resultReads.mock.callCount()], [1_000, 1]);
   });
 
   test('an event cannot become visible before an earlier one, and a rollback leaves no gap', async (t) => {
