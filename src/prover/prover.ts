@@ -31,7 +31,7 @@ import {
 } from './circuits/merkle/statements.ts';
 import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
-import { admitVerificationKey } from './formats/verification-key.ts';
+import { admitVerificationKey, checkVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
 import { openFile } from './node/index.ts';
 import { falseWitnessError, throwIfAborted } from './threads/errors.ts';
@@ -337,7 +337,8 @@ export class PooledProver implements Prover {
     signal?: AbortSignal,
   ): Promise<readonly BadProof[]> {
     invariant(items.length <= BATCH_SLICE, 'packed claims must fit in one slice');
-    const call = { kind: 'verify-packed', verificationKey: admitVerificationKey(key), items } as const;
+    checkVerificationKey(key);
+    const call = { kind: 'verify-packed', verificationKey: key, items } as const;
     // A thread runs the handler 'verify-packed' of `commonCalls` in src/prover/backends/common-calls.ts.
     const rejected = await this.#threads.run(call, { signal, timeoutMs: VERIFY_TIMEOUT_MS });
     return rejected.map((item) => badProofOf(item));

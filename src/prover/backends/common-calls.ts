@@ -2,10 +2,10 @@
 import { type ErrorJson, unpackElements } from '../../common/core/index.ts';
 import { verifyGroth16Reference } from '../bn254/index.ts';
 import {
-  decodeProofUnchecked,
   parseProof,
   parsePublicSignals,
   parseVerificationKey,
+  readProofCoordinates,
   type VerificationKey,
 } from '../formats/index.ts';
 import type { BadProof, PackedClaim, ProofClaim, UncheckedClaim } from '../types.ts';
@@ -27,10 +27,18 @@ export interface BatchCall<Item> extends WithKey {
   readonly items: readonly Item[];
 }
 
-const unpack = ({ proof, publicSignals }: PackedClaim): ProofClaim => ({
-  proof: decodeProofUnchecked(Buffer.from(proof, 'base64')),
-  publicSignals: unpackElements(Buffer.from(publicSignals, 'base64'), 'publicSignals').map(String),
-});
+/** Keeps the numbers as BigInts, which every verifier accepts, to save a conversion to decimal and back. */
+function unpack({ proof, publicSignals }: PackedClaim): UncheckedClaim {
+  const [ax, ay, bx0, bx1, by0, by1, cx, cy] = readProofCoordinates(Buffer.from(proof, 'base64'));
+  const b = [
+    [bx0, bx1],
+    [by0, by1],
+  ];
+  return {
+    proof: { pi_a: [ax, ay], pi_b: b, pi_c: [cx, cy] },
+    publicSignals: unpackElements(Buffer.from(publicSignals, 'base64'), 'publicSignals'),
+  };
+}
 
 /** Maximum number of rechecks per call, which limits the CPU time that invalid proofs can consume. */
 export const RECHECKS_MAX = 4;
@@ -39,7 +47,7 @@ export const RECHECKS_MAX = 4;
  * Returns the rejected items, except those that the BigInt verifier accepts. Malformed items are not rechecked. Of the
  * others, those after the first RECHECKS_MAX are returned as unconfirmed.
  */
-function recheck({ verificationKey, items }: BatchCall<ProofClaim>, rejected: readonly BadProof[]): BadProof[] {
+function recheck({ verificationKey, items }: BatchCall<UncheckedClaim>, rejected: readonly BadProof[]): BadProof[] {
   let rechecks = 0;
   const bad: BadProof[] = [];
   for (const item of rejected) {
@@ -50,7 +58,7 @@ function recheck({ verificationKey, items }: BatchCall<ProofClaim>, rejected: re
       bad.push({ index: item.index, confirmed: false });
     } else {
       rechecks += 1;
-      const { proof, publicSignals } = items[item.index] as ProofClaim;
+      const { proof, publicSignals } = items[item.index] as UncheckedClaim;
       const key = parseVerificationKey(verificationKey);
       const isValid = verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic));
       if (!isValid) bad.push(item);

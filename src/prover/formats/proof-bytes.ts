@@ -30,16 +30,20 @@ function readDecimalCoordinate(text: string, index: number): bigint {
   return value;
 }
 
-/**
- * Decodes a proof without validating its points. Throws `proof_malformed` unless `bytes` has length 256.
- */
-export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
+/** Returns a proof's coordinates without validating them. Throws `proof_malformed` unless `bytes` has length 256. */
+export function readProofCoordinates(bytes: Uint8Array): bigint[] {
   if (bytes.length !== PROOF_BYTES) {
     throw new ZkraftError('proof_malformed', `the proof has ${bytes.length} bytes, not ${PROOF_BYTES}`, {
       field: 'proof',
     });
   }
-  const at = (i: number): string => fromBytesBE(bytes.subarray(32 * i, 32 * (i + 1))).toString();
+  return COORDINATES.map((_, i) => fromBytesBE(bytes.subarray(ELEMENT_BYTES * i, ELEMENT_BYTES * (i + 1))));
+}
+
+/** Decodes a proof without validating its points. Throws `proof_malformed` unless `bytes` has length 256. */
+export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
+  const coordinates = readProofCoordinates(bytes);
+  const at = (i: number): string => String(coordinates[i]);
   return {
     pi_a: [at(0), at(1), '1'],
     pi_b: [

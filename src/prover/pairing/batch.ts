@@ -85,11 +85,15 @@ interface Weight {
   readonly low: bigint;
 }
 
-function sampleWeight(randomBytes: (count: number) => Uint8Array): Weight {
+/** Returns `count` independent nonzero weights. They are drawn together, because each call of the CSPRNG is slow. */
+function sampleWeights(randomBytes: (count: number) => Uint8Array, count: number): Weight[] {
   for (let attempt = 0; attempt < 8; attempt++) {
-    const view = viewOf(randomBytes(WEIGHT_BYTES));
-    const weight = { high: view.getBigUint64(0, true), low: view.getBigUint64(8, true) };
-    if (weight.high !== 0n || weight.low !== 0n) return weight;
+    const view = viewOf(randomBytes(count * WEIGHT_BYTES));
+    const weights = Array.from({ length: count }, (_, i) => ({
+      high: view.getBigUint64(i * WEIGHT_BYTES, true),
+      low: view.getBigUint64(i * WEIGHT_BYTES + 8, true),
+    }));
+    if (weights.every(({ high, low }) => high !== 0n || low !== 0n)) return weights;
   }
   throw new ZkraftError(
     'internal',
@@ -367,8 +371,9 @@ export function verifyBatch(
     }
   });
   // Sample the weights only after all items have been read, so that no item can depend on the weights.
-  let entries = candidates.map((candidate): WeightedItem => {
-    const weight = sampleWeight(randomBytes);
+  const weights = sampleWeights(randomBytes, candidates.length);
+  let entries = candidates.map((candidate, i): WeightedItem => {
+    const weight = weights[i] as Weight;
     batch.applyWeight(candidate, weight);
     return { ...candidate, weight: weightModuloR(weight) };
   });

@@ -248,7 +248,7 @@ describe('the kernel verifier', () => {
         return random.bytes(count);
       };
       bench.batch([...claims.slice(0, 3), MUTATIONS['no proof']?.(claimAt(0), random, claimAt(1)) as Claim], counting);
-      assert.deepEqual(drawn, [16, 16, 16]);
+      assert.deepEqual(drawn, [3 * 16]);
     });
 
     it('the G1 endomorphism equals multiplication by ENDOMORPHISM_SCALAR, and weightModuloR matches a direct computation', () => {
