@@ -41,5 +41,6 @@ export const kindOf = (payload: TaskPayload): TaskKind => KINDS[payload.kind];
 /** Returns whether a JSON value is a valid payload of a kind that this release supports. */
 export function isTaskPayload(value: unknown): value is TaskPayload {
   if (typeof value !== 'object' || value === null || !('kind' in value)) return false;
-  return Object.entries(KINDS).some(([name, kind]) => value.kind === name && kind.isPayload(value));
+  const { kind } = value;
+  return typeof kind === 'string' && Object.hasOwn(KINDS, kind) && KINDS[kind as TaskPayload['kind']].isPayload(value);
 }

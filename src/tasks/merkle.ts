@@ -55,8 +55,13 @@ function readElements(input: Uint8Array): readonly bigint[] {
 const invalidInput = (rule: string): ZkraftError =>
   new ZkraftError('invalid_input', `the input of a Merkle task ${rule}`, { field: 'input' });
 
+const R_DECIMAL = R.toString();
+
+/** Canonical decimals of equal length compare as their strings do. */
 const isElement = (value: unknown): boolean =>
-  typeof value === 'string' && /^(?:0|[1-9]\d{0,76})$/.test(value) && BigInt(value) < R;
+  typeof value === 'string' &&
+  /^(?:0|[1-9]\d{0,76})$/.test(value) &&
+  (value.length < R_DECIMAL.length || value < R_DECIMAL);
 
 export const merkleOperations: TaskOperations<MerklePayload, MerkleDescription> = {
   isPayload: (fields) => Object.keys(fields).length === 3 && isElement(fields.root) && isElement(fields.externalHash),

@@ -61,6 +61,8 @@ export class FairCache<V> {
   /** From least to most recently used. */
   readonly #entries = new Map<string, Entry<V>>();
   readonly #shares = new Map<string | undefined, Share>();
+  /** The entry that was used last, which a further lookup need not move. */
+  #newest: Entry<V> | undefined;
   #size = 0;
 
   constructor(options: FairCacheOptions) {
@@ -74,8 +76,10 @@ export class FairCache<V> {
     const nowMs = this.#options.now();
     if (nowMs >= entry.expiresMs) return undefined;
     entry.usedMs = nowMs;
+    if (entry === this.#newest) return entry.value;
     this.#entries.delete(key);
     this.#entries.set(key, entry);
+    this.#newest = entry;
     return entry.value;
   }
 
@@ -93,6 +97,7 @@ export class FairCache<V> {
       this.delete(evicted.key);
     }
     this.#entries.set(key, entry);
+    this.#newest = entry;
   }
 
   /**
@@ -111,6 +116,7 @@ export class FairCache<V> {
     if (entry === undefined) return;
     this.#entries.delete(key);
     this.#account(entry, -1);
+    if (entry === this.#newest) this.#newest = undefined;
   }
 
   clear(): void {

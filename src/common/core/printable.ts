@@ -15,4 +15,5 @@ export const printable = (text: string): string =>
   text.replace(UNPRINTABLE, (character) => character.split('').map(escapeUnit).join(''));
 
 /** Applies `printable` to each line of a text whose line breaks are its own, such as JSON or a stack trace. */
-export const printableLines = (text: string): string => text.split('\n').map(printable).join('\n');
+export const printableLines = (text: string): string =>
+  /[^\n -~]/.test(text) ? text.split('\n').map(printable).join('\n') : text;

@@ -61,7 +61,7 @@ function redactNested(record: Record<string, unknown>): Record<string, unknown> 
 
 /** Returns a copy of `object` with its secret fields redacted, or `object` itself if no field is secret. */
 function withoutSecrets(object: unknown): unknown {
-  if (typeof object !== 'object' || object === null) return object;
+  if (typeof object !== 'object' || object === null || Array.isArray(object)) return object;
   if (!Object.keys(object).some((name) => SECRET.has(name))) return object;
   return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, SECRET.has(name) ? CENSOR : value]));
 }
