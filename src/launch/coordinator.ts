@@ -30,14 +30,17 @@ export const COORDINATOR_FILES: ServiceFiles = {
   name: 'coordinator',
   files: 64 + TRANSPORT_LIMITS.connectionsMax + SERVICE_CONNECTIONS_MAX,
 };
+/** A generous estimate of the descriptors of a verifier thread's event loop. */
+const VERIFIER_THREAD_FILES = 8;
 
 export async function launchCoordinator(
   config: Config,
   dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation; connectionsMax?: number },
 ): Promise<RunningService> {
   checkListeners(config);
+  const otherFiles = VERIFIER_THREAD_FILES * dependencies.verifier.threads;
   const connectionsMax =
-    dependencies.connectionsMax ?? fitConnections([COORDINATOR_FILES], config, dependencies.logger);
+    dependencies.connectionsMax ?? fitConnections([COORDINATOR_FILES], config, dependencies.logger, { otherFiles });
   warnAboutOpenAccess(config, dependencies.logger);
   const grpcTls = grpcTlsOf(config);
   const { promise: done, reject } = withRejection();
