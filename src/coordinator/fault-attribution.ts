@@ -22,8 +22,6 @@ import { type LeaseRef, type LiveTask, type StateEvent, type TaskSpec, tasksOf }
 
 export type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
 
-export const isLeaseEnded = (event: StateEvent): event is LeaseEnded => event.kind === 'lease_ended';
-
 interface FaultAttributionOptions {
   readonly replica: Pick<Replica, 'state'>;
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
@@ -46,10 +44,11 @@ export class FaultAttribution {
   }
 
   /**
-   * Counts a lease that ended without a proof against its worker, unless the task or the leader was the cause. `entry`
-   * has all the events of the log entry that ended the lease.
+   * Counts the leases that one log entry has ended without a proof as one failure of the first lease's worker, unless the
+   * task or the leader was the cause.
    */
-  recordFailure({ lease, code, fault, reported }: LeaseEnded, entry: readonly StateEvent[]): void {
+  recordFailure(ended: readonly LeaseEnded[]): void {
+    const { lease, code, fault, reported } = ended[0] as LeaseEnded;
     const { replica, fleet, leases, speeds, progress, now } = this.#options;
     const { workerId, epoch } = lease;
     const { spec, failures } = this.#taskOf(lease);
@@ -58,7 +57,7 @@ export class FaultAttribution {
     if (fault === 'unknown') progress.recordUnknownFault(lease, spec.circuitDigest, code);
     if (fault !== 'worker' && fault !== 'infrastructure') return;
     const isWorkerStopping = code === 'shutting_down';
-    const suspects = isWorkerStopping ? [] : entry.filter(isLeaseEnded).map((event) => this.#taskOf(event.lease));
+    const suspects = isWorkerStopping ? [] : ended.map((event) => this.#taskOf(event.lease));
     // A crash is attributed to the registered circuits that were running, if they have one owner.
     if (isCrash) suspects.push(...tasksOf(replica.state, workerId));
     const owners = new Set(suspects.map((task) => scopeOf(fleet.taskViewOf(task.spec))));
@@ -78,7 +77,8 @@ export class FaultAttribution {
 
   /** A proof by `proverId` refutes the claims that the task is unprovable. Counts them against the other claimants. */
   refuteClaims({ spec, failures }: LiveTask, proverId: string, scope: string): void {
-    for (const { workerId, code, epoch = 0, index = 0 } of failures?.recent.filter(claimsUnprovable) ?? []) {
+    if (failures === undefined) return;
+    for (const { workerId, code, epoch = 0, index = 0 } of failures.recent.filter(claimsUnprovable)) {
       const isOtherWorker = workerId !== null && workerId !== proverId;
       if (isOtherWorker) this.#countFailure(spec, code, { workerId, scope, epoch, index });
     }

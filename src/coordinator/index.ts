@@ -164,7 +164,9 @@ class CoordinatorNode implements Coordinator {
     });
     const replica = new Replica({ log: this.#log, now: () => this.#clock.wallNow(), versions, logger });
     this.#replica = replica;
-    replica.subscribe((event) => this.#joining?.onEvent(event));
+    replica.subscribe((events) => {
+      for (const event of events) this.#joining?.onEvent(event);
+    });
     // Followers also cache the verification keys of leased tasks, because a follower may become leader during a
     // database outage.
     replica.onLeasedCircuit((digest) => void this.#catalog.prefetch(digest));

@@ -10,7 +10,7 @@ import { quarantineError } from '../common/rpc/index.ts';
 import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
 import { failureRuleOf, TASK_KINDS } from '../tasks/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
-import { FaultAttribution, isLeaseEnded, type LeaseEnded } from './fault-attribution.ts';
+import { FaultAttribution, type LeaseEnded } from './fault-attribution.ts';
 import { Gauges } from './gauges.ts';
 import type { CoordinatorMetrics } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
@@ -52,6 +52,7 @@ import {
   type WorkerEnd,
 } from './state/index.ts';
 import { StatusPublisher } from './status.ts';
+import { taskLines } from './task-log.ts';
 import { WorkerAdmin } from './worker-admin.ts';
 
 export interface LeaderOptions {
@@ -75,9 +76,10 @@ export interface LeaderOptions {
 
 const DATABASE_GRACE_MS = 800;
 
-type Completion = Extract<StateEvent, { kind: 'completed' }>;
+type EventOf<Kind extends StateEvent['kind']> = Extract<StateEvent, { kind: Kind }>;
 
-const isCompletion = (event: StateEvent): event is Completion => event.kind === 'completed';
+const eventsOf = <Kind extends StateEvent['kind']>(events: readonly StateEvent[], kind: Kind): EventOf<Kind>[] =>
+  events.filter((event): event is EventOf<Kind> => event.kind === kind);
 
 const LEAVES_TASKS_UNCHANGED: ReadonlySet<StateEvent['kind']> = new Set([
   'worker_refused',
@@ -86,13 +88,6 @@ const LEAVES_TASKS_UNCHANGED: ReadonlySet<StateEvent['kind']> = new Set([
   'projected',
   'version_raised',
 ]);
-
-/** The projector writes changed tasks to the database. The assignments or completions of one entry wake it only once. */
-function wakesProjector(event: StateEvent, entry: readonly StateEvent[]): boolean {
-  if (event.kind === 'assigned') return event === entry.at(-1);
-  if (event.kind === 'completed') return event === entry.find(isCompletion);
-  return !LEAVES_TASKS_UNCHANGED.has(event.kind);
-}
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -309,7 +304,7 @@ export class Leader {
    */
   async start(): Promise<void> {
     const { replica, store, limits } = this.#options;
-    this.#subscriptions.push(replica.subscribe((event, _, entry) => this.#onEvent(event, entry)));
+    this.#subscriptions.push(replica.subscribe((events) => this.#onEntry(events)));
     // Start the heartbeat and lease timeouts. The leader accepts no heartbeats until its first attempt to claim the
     // database ends, so the liveness monitor's first sweep extends the deadlines by that delay.
     this.#monitor.resetDeadlines();
@@ -391,11 +386,29 @@ export class Leader {
     else for (const owner of owners) this.scheduler.inserted(owner);
   }
 
-  /** Acts on one event of a committed log entry. `entry` has all the events of that entry. */
-  #onEvent(event: StateEvent, entry: readonly StateEvent[]): void {
+  /** Acts on the events of a committed log entry. One entry can concern thousands of tasks, which are handled together. */
+  #onEntry(events: readonly StateEvent[]): void {
+    const kinds = new Set<StateEvent['kind']>();
+    for (const event of events) {
+      kinds.add(event.kind);
+      this.#onEvent(event);
+    }
+    // Proposed by `Scheduler.#lease` in src/coordinator/scheduler/scheduler.ts.
+    if (kinds.has('assigned')) this.#onAssigned(eventsOf(events, 'assigned'));
+    if (kinds.has('started')) this.#onStarted(eventsOf(events, 'started'));
+    // Proposed by `Reports.#commit` in src/coordinator/service/reports.ts.
+    if (kinds.has('completed')) this.#onCompleted(eventsOf(events, 'completed'));
+    if (kinds.has('lease_ended')) this.#onLeasesEnded(eventsOf(events, 'lease_ended'));
+    if (kinds.has('retry_scheduled')) this.#onRetriesScheduled(eventsOf(events, 'retry_scheduled'));
+    if (kinds.has('preempted')) this.#onRetriesDue(eventsOf(events, 'preempted'));
+    // The projector writes changed tasks to the database.
+    if ([...kinds].some((kind) => !LEAVES_TASKS_UNCHANGED.has(kind))) this.#database.projector.wake();
+  }
+
+  /** Acts on an event that is handled by itself. */
+  #onEvent(event: StateEvent): void {
     const { replica, streams, metrics, logger, now } = this.#options;
     if ('workerId' in event) this.fleet.touch(event.workerId);
-    else if ('lease' in event) this.fleet.touch(event.lease.workerId);
     switch (event.kind) {
       case 'worker_added':
         this.heartbeats.seen(event.workerId, now());
@@ -457,55 +470,6 @@ export class Leader {
         }
         this.scheduler.wake();
         break;
-      // Proposed by `Scheduler.#lease` in src/coordinator/scheduler/scheduler.ts.
-      case 'assigned': {
-        this.leases.grant(event.lease, now());
-        this.progress.recordAssignment(event.lease);
-        // The leases of one entry form one assignment.
-        const isLastLease = event === entry.at(-1);
-        if (!isLastLease) break;
-        const leases = entry.filter(({ kind }) => kind === 'assigned').length;
-        this.speeds.leased(event.lease, this.#taskOf(event.lease).spec.circuitDigest, leases, now());
-        this.deliveries.send(event.lease);
-        break;
-      }
-      case 'started':
-        this.leases.started(event.lease, now());
-        this.speeds.started(event.lease, now());
-        break;
-      // Proposed by `Reports.#commit` in src/coordinator/service/reports.ts.
-      case 'completed': {
-        const isFirstCompletion = event === entry.find(isCompletion);
-        if (isFirstCompletion) this.#onCompleted(entry.filter(isCompletion));
-        break;
-      }
-      case 'lease_ended': {
-        this.#accountForFailure(event);
-        // The leases that one entry ends have one cause.
-        const isFirstLease = event === entry.find(isLeaseEnded);
-        if (isFirstLease) this.#faults.recordFailure(event, entry);
-        this.leases.end(event.lease);
-        this.status.recordFreed(event.lease.workerId);
-        if (!event.reported) this.deliveries.cancel(event.lease, event.code);
-        if (event.code === 'preempted') metrics.add('coordinator_preemptions_total');
-        this.scheduler.wake();
-        break;
-      }
-      case 'retry_scheduled': {
-        metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
-        const delayMs = event.notBeforeMs - replica.state.nowMs;
-        // The cause, such as a worker's death, has its own warning.
-        logger.info(
-          { ...logFieldsIn(replica.state, event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
-          'task retry scheduled',
-        );
-        if (delayMs === 0) this.#onRetryDue(event.taskId);
-        else setTimeout(() => this.#onRetryDue(event.taskId), delayMs + 50).unref();
-        break;
-      }
-      case 'preempted':
-        this.#onRetryDue(event.taskId);
-        break;
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
         logger[this.#faults.isInputFault(event) ? 'info' : 'error'](
@@ -522,11 +486,7 @@ export class Leader {
       // Proposed by `Projector.#projectBatch` in src/coordinator/projection/projector.ts.
       case 'projected':
         this.#evicted.record(event.evicted);
-        for (const taskId of event.evicted) {
-          if (!this.#dueRetries.has(taskId)) continue;
-          this.#dueRetries.delete(taskId);
-          this.scheduler.rescan();
-        }
+        this.#releaseRetries(event.evicted);
         // Evicting results may have brought the replicated state back under its limits.
         if (this.scheduler.isThrottled) this.scheduler.wake();
         break;
@@ -537,13 +497,82 @@ export class Leader {
         );
         break;
     }
-    if (wakesProjector(event, entry)) this.#database.projector.wake();
+  }
+
+  /** Handles the leases of one log entry, which form one assignment. */
+  #onAssigned(assigned: readonly EventOf<'assigned'>[]): void {
+    const nowMs = this.#options.now();
+    const { lease: first } = assigned[0] as EventOf<'assigned'>;
+    for (const { lease } of assigned) this.leases.grant(lease, nowMs);
+    this.fleet.touch(first.workerId);
+    this.progress.recordAssignment(first.workerId);
+    this.speeds.leased(first, this.#taskOf(first).spec.circuitDigest, assigned.length, nowMs);
+    this.deliveries.send(first);
+  }
+
+  /** Handles the start of one assignment. */
+  #onStarted(started: readonly EventOf<'started'>[]): void {
+    const nowMs = this.#options.now();
+    const { lease } = started[0] as EventOf<'started'>;
+    this.fleet.touch(lease.workerId);
+    this.leases.started(lease, nowMs);
+    this.speeds.started(lease, nowMs);
+  }
+
+  /** Handles the leases that one log entry has ended without a proof, which have one cause. */
+  #onLeasesEnded(ended: readonly LeaseEnded[]): void {
+    const workerIds = new Set<string>();
+    for (const event of ended) this.#accountForFailure(event);
+    this.#faults.recordFailure(ended);
+    for (const { lease, code, reported } of ended) {
+      workerIds.add(lease.workerId);
+      this.leases.end(lease);
+      if (!reported) this.deliveries.cancel(lease, code);
+    }
+    for (const workerId of workerIds) {
+      this.fleet.touch(workerId);
+      this.status.recordFreed(workerId);
+    }
+    const preempted = ended.filter(({ code }) => code === 'preempted').length;
+    if (preempted > 0) this.#options.metrics.add('coordinator_preemptions_total', {}, preempted);
+    this.scheduler.wake();
+  }
+
+  #onRetriesScheduled(retries: readonly EventOf<'retry_scheduled'>[]): void {
+    const { replica, metrics, logger } = this.#options;
+    const delayMsOf = ({ notBeforeMs }: EventOf<'retry_scheduled'>): number => notBeforeMs - replica.state.nowMs;
+    const lines = taskLines(
+      retries,
+      ({ taskId }) => this.#taskOf({ taskId }).spec,
+      (a, b) => a.attempt === b.attempt && a.code === b.code && a.notBeforeMs === b.notBeforeMs,
+    );
+    for (const { first, tasks, fields } of lines) {
+      const { attempt, code } = first;
+      metrics.add('coordinator_retries_total', { code: isErrorCode(code) ? code : 'internal' }, tasks);
+      // The cause, such as a worker's death, has its own warning.
+      logger.info({ ...fields, attempt, code, delay_ms: delayMsOf(first) }, 'task retry scheduled');
+    }
+    for (const delayMs of new Set(retries.map(delayMsOf))) {
+      const due = retries.filter((retry) => delayMsOf(retry) === delayMs);
+      if (delayMs === 0) this.#onRetriesDue(due);
+      else setTimeout(() => this.#onRetriesDue(due), delayMs + 50).unref();
+    }
   }
 
   /** A retry stays in the replicated state until the database shows it as pending, and cannot be leased until then. */
-  #onRetryDue(taskId: string): void {
-    if (this.#options.replica.state.tasks.get(taskId)?.phase === 'pending') this.#dueRetries.add(taskId);
-    else this.scheduler.rescan();
+  #onRetriesDue(retries: readonly Pick<LeaseRef, 'taskId'>[]): void {
+    const { tasks } = this.#options.replica.state;
+    const unwritten = retries.filter(({ taskId }) => tasks.get(taskId)?.phase === 'pending');
+    for (const { taskId } of unwritten) this.#dueRetries.add(taskId);
+    if (unwritten.length < retries.length) this.scheduler.rescan();
+  }
+
+  /** Lets the scheduler find the due retries among the tasks that have left the replicated state. */
+  #releaseRetries(evicted: readonly string[]): void {
+    const due = this.#dueRetries.size;
+    if (due === 0) return;
+    for (const taskId of evicted) this.#dueRetries.delete(taskId);
+    if (this.#dueRetries.size < due) this.scheduler.rescan();
   }
 
   #reportEnd({ id, state, host, tasksRetried }: WorkerEnd, reason: string): void {
@@ -595,14 +624,14 @@ export class Leader {
   }
 
   /** Returns a task whose lease the current log entry has granted or ended. */
-  #taskOf({ taskId }: LeaseRef): LiveTask {
+  #taskOf({ taskId }: Pick<LeaseRef, 'taskId'>): LiveTask {
     return this.#options.replica.state.tasks.get(taskId) as LiveTask;
   }
 
   /** Handles the proofs of one log entry, which belong to one assignment. */
-  #onCompleted(completions: readonly Completion[]): void {
+  #onCompleted(completions: readonly EventOf<'completed'>[]): void {
     const { catalog, metrics, now, replica } = this.#options;
-    const { lease: last, circuitDigest } = completions.at(-1) as Completion;
+    const { lease: last, circuitDigest } = completions.at(-1) as EventOf<'completed'>;
     const nowMs = now();
     const elapsedMs = this.leases.ageMs(last, nowMs);
     const isAssignmentOver = replica.state.leases.get(last.workerId)?.has(last.epoch) !== true;
@@ -613,11 +642,10 @@ export class Leader {
     this.fleet.breaker.recordProof(last.workerId, scope);
     this.status.recordProof(last.workerId, circuitDigest, completions.length);
     this.progress.recordProof(last.workerId, circuitDigest);
+    this.speeds.completed(last, circuitDigest, isAssignmentOver, elapsedMs, nowMs, circuitOwner, completions.length);
+    metrics.timeEach('coordinator_task_seconds', elapsedMs, completions.length);
     for (const { lease } of completions) {
       const task = this.#taskOf(lease);
-      const endsAssignment = isAssignmentOver && lease === last;
-      this.speeds.completed(lease, circuitDigest, endsAssignment, elapsedMs, nowMs, circuitOwner);
-      metrics.time('coordinator_task_seconds', elapsedMs);
       this.leases.end(lease);
       this.#faults.refuteClaims(task, lease.workerId, scope);
       this.scheduler.settle(lease.taskId, task.provingMs);

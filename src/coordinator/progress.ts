@@ -24,7 +24,7 @@ import {
   taskViewOf,
   type WorkerView,
 } from './scheduler/index.ts';
-import { type LeaseRef, type LiveTask, leasedTasks, liveLease, loadOf, mayServe } from './state/index.ts';
+import { type LeaseRef, type LiveTask, liveLease, loadOf, mayServe } from './state/index.ts';
 
 export interface ProgressMonitorOptions {
   readonly replica: Pick<Replica, 'state'>;
@@ -83,9 +83,10 @@ export class ProgressMonitor {
     this.#options = options;
   }
 
-  recordAssignment({ taskId, workerId }: LeaseRef): void {
+  recordAssignment(workerId: string): void {
     this.#served.add(workerId);
-    this.#unassigned.delete(taskId);
+    for (const id of this.#unassigned.keys())
+      if (this.#options.replica.state.tasks.has(id)) this.#unassigned.delete(id);
     this.recordStep('queue');
   }
 
@@ -262,11 +263,15 @@ export class ProgressMonitor {
     return isRecent ? streak : undefined;
   }
 
+  /** Yields one task of each assignment, whose tasks have the same circuit, phase and age. */
   *#running(): Generator<{ task: LiveTask; lease: LeaseRef; ageMs: number }> {
     const { replica, leases, now } = this.#options;
-    for (const task of leasedTasks(replica.state)) {
-      const lease = liveLease(task) as LeaseRef;
-      yield { task, lease, ageMs: leases.ageMs(lease, now()) };
+    for (const assignments of replica.state.leases.values()) {
+      for (const [taskId = ''] of assignments.values()) {
+        const task = replica.state.tasks.get(taskId) as LiveTask;
+        const lease = liveLease(task) as LeaseRef;
+        yield { task, lease, ageMs: leases.ageMs(lease, now()) };
+      }
     }
   }
 

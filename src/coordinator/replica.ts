@@ -8,7 +8,9 @@
 import { type Logger, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { LogEntry, LogStatus, ProposalOptions, ReplicatedLog, StateMachine } from '../raft/index.ts';
 import {
+  apply,
   applyEntry,
+  type Command,
   type CommandBody,
   type CoordinatorState,
   createState,
@@ -23,7 +25,8 @@ import {
   upgradePendingError,
 } from './state/index.ts';
 
-export type EventListener = (event: StateEvent, index: number, entry: readonly StateEvent[]) => void;
+/** Receives the events of one log entry. */
+export type EventListener = (events: readonly StateEvent[]) => void;
 
 export interface Decision {
   readonly index: number;
@@ -45,6 +48,12 @@ export interface ReplicaOptions {
  */
 const STATE_HASH_INTERVAL = 16;
 
+/**
+ * The commands that the leader applies without decoding its own entry, because they make up most of the log. That gives
+ * the same state as on a follower only because `apply` copies no field of theirs that the encoding would drop or change.
+ */
+const APPLIED_AS_PROPOSED: ReadonlySet<Command['kind']> = new Set(['chunk_assigned', 'task_completed']);
+
 export class Replica {
   /** Number of this node's proposals that await their outcome. */
   proposing = 0;
@@ -53,6 +62,8 @@ export class Replica {
   readonly #logger: Logger;
   readonly #versions: StateVersions;
   readonly #listeners = new Set<EventListener>();
+  /** The proposals in progress that are in `APPLIED_AS_PROPOSED`, by the very array that encodes them. */
+  readonly #proposed = new Map<Uint8Array, Command>();
   #onLeasedCircuit: ((digest: string) => void) | undefined;
   #state: CoordinatorState = createState();
   #failure: ZkraftError | undefined;
@@ -106,12 +117,15 @@ export class Replica {
     if (!isWellFormed(body, nowMs)) {
       throw new ZkraftError('internal', `the leader built a malformed ${body.kind} command and did not propose it`);
     }
+    const data = encodeCommand(body, nowMs);
+    if (APPLIED_AS_PROPOSED.has(body.kind)) this.#proposed.set(data, { ...body, nowMs });
     this.proposing += 1;
     try {
-      const applied = await this.log.propose(encodeCommand(body, nowMs), options);
+      const applied = await this.log.propose(data, options);
       return { index: applied.index, events: applied.result };
     } finally {
       this.proposing -= 1;
+      this.#proposed.delete(data);
     }
   }
 
@@ -165,15 +179,17 @@ export class Replica {
   }
 
   #apply(entry: LogEntry): readonly StateEvent[] {
-    const events = applyEntry(this.#state, entry.data, entry.index, this.#versions);
+    const proposed = this.#proposed.get(entry.data);
+    const events =
+      proposed === undefined
+        ? applyEntry(this.#state, entry.data, entry.index, this.#versions)
+        : apply(this.#state, proposed, entry.index);
     if (entry.index % STATE_HASH_INTERVAL === 0 && this.#logger.isLevelEnabled('debug')) {
       const hash = sha256Hex(encodeState(this.#state));
       this.#logger.debug({ index: entry.index, state_sha256: hash }, 'replicated state hash');
     }
     if (events[0]?.kind === 'assigned') this.#announceCircuit(events[0].lease.taskId);
-    for (const event of events) {
-      for (const listener of this.#listeners) listener(event, entry.index, events);
-    }
+    for (const listener of this.#listeners) listener(events);
     return events;
   }
 }

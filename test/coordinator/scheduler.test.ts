@@ -348,6 +348,27 @@ describe('LeaseTable', () => {
     assert.deepEqual(acts(table, 80_000), ['lease_expired']);
   });
 
+  test('LeaseTable resends an assignment once, renews it whole, and expires each lease that remains', () => {
+    const table = new LeaseTable(LIMITS);
+    const [second, third] = [
+      { ...lease, taskId: 't2' },
+      { ...lease, taskId: 't3' },
+    ];
+    for (const each of [lease, second, third]) table.grant(each, 0);
+    assert.deepEqual(acts(table, 5_000), ['send']);
+    table.renew(lease, 6_000);
+    table.end(lease);
+    table.renew(lease, 20_000);
+    assert.deepEqual(acts(table, 35_999), []);
+    assert.deepEqual(
+      table.sweep(36_000).map((action) => [action.kind, action.lease]),
+      [
+        ['expire', second],
+        ['expire', third],
+      ],
+    );
+  });
+
   test('LeaseTable ignores renewals and removals that carry an older lease epoch', () => {
     const table = new LeaseTable(LIMITS);
     table.grant(lease, 0);

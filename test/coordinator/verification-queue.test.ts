@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
-import { VerificationQueue } from '../../src/coordinator/service/verification-queue.ts';
+import { VerificationQueue, type VerificationResult } from '../../src/coordinator/service/verification-queue.ts';
 import { BATCH_SLICE, type BadProof, type PackedClaim, type VerificationKey } from '../../src/prover/internal.ts';
 
 const WAIT_MS = 30;
@@ -39,13 +39,21 @@ interface DispatchedBatch {
   fail(error: Error): Promise<void>;
 }
 
+const limitsOf = (queueMax: number) => ({ queueMax, newWorkerMax: queueMax / 4, individualMax: queueMax / 2 });
+
+function describeResult(result: VerificationResult): string {
+  if (result.kind === 'failed') return `thrown ${(result.error as ZkraftError).code}`;
+  if (result.kind === 'invalid') return result.error?.code ?? 'bad';
+  return result.kind === 'valid' ? 'good' : 'unwanted';
+}
+
 class QueueFixture {
   readonly batches: DispatchedBatch[] = [];
   readonly outcomes = new Map<string, string>();
   readonly queue: VerificationQueue;
   readonly unwanted = new Set<string>();
 
-  constructor(threads = 1, queueMax = 1_000) {
+  constructor(threads = 1, queueMax = 1_000, newWorkerMax = queueMax / 4) {
     const verifyPacked = (key: VerificationKey, items: readonly PackedClaim[]): Promise<readonly BadProof[]> =>
       new Promise((resolve, reject) => {
         const batch: DispatchedBatch = {
@@ -66,24 +74,33 @@ class QueueFixture {
         this.batches.push(batch);
       });
     const verifier = { threads, verifyPacked };
-    this.queue = new VerificationQueue({ verifier, queueMax, waitMs: WAIT_MS, timeoutMs: 10_000 });
+    this.queue = new VerificationQueue({
+      verifier,
+      ...limitsOf(queueMax),
+      newWorkerMax,
+      waitMs: WAIT_MS,
+      timeoutMs: 10_000,
+    });
   }
 
   /** Queues a proof. `name` has the form `<worker ID>.<label>`. */
   send(name: string, circuitDigest = 'c', owner = 'alice'): void {
-    const verificationKey = { name: circuitDigest } as unknown as VerificationKey;
-    const claim = { proof: '', publicSignals: name };
-    const isWanted = () => !this.unwanted.has(name);
-    const workerId = name.split('.')[0] as string;
-    this.queue.verify({ owner, circuitDigest, verificationKey, workerId, claim, isWanted }).then(
-      (outcome) =>
-        name === PRIMER ||
-        this.outcomes.set(
-          name,
-          outcome === undefined ? 'unwanted' : outcome.valid ? 'good' : (outcome.error?.code ?? 'bad'),
-        ),
-      (error: ZkraftError) => this.outcomes.set(name, `thrown ${error.code}`),
-    );
+    void this.report([name], circuitDigest, owner);
+  }
+
+  /** Queues one worker's proofs as one report. */
+  report(names: readonly string[], circuitDigest = 'c', owner = 'alice'): Promise<void> {
+    return this.queue.verify({
+      owner,
+      circuitDigest,
+      verificationKey: { name: circuitDigest } as unknown as VerificationKey,
+      workerId: names[0]?.split('.')[0] as string,
+      claims: names.map((name) => ({ proof: '', publicSignals: name })),
+      isWanted: (index) => !this.unwanted.has(names[index] as string),
+      onResult: (index, result) => {
+        if (names[index] !== PRIMER) this.outcomes.set(names[index] as string, describeResult(result));
+      },
+    });
   }
 
   /** Queues proofs as if under load, so that they wait for their batch to fill. */
@@ -124,15 +141,19 @@ class QueueFixture {
   }
 }
 
-/** Builds a queue entry whose public signal is the worker ID. */
-const proofOf = (workerId: string) => ({
-  owner: 'alice',
-  circuitDigest: 'c',
-  verificationKey: {} as VerificationKey,
-  claim: { proof: '', publicSignals: workerId },
-  workerId,
-  isWanted: () => true,
-});
+/** Verifies one proof whose public signal is the worker ID. */
+const verifyOne = (queue: VerificationQueue, workerId: string): Promise<VerificationResult> =>
+  new Promise((resolve) => {
+    void queue.verify({
+      owner: 'alice',
+      circuitDigest: 'c',
+      verificationKey: {} as VerificationKey,
+      claims: [{ proof: '', publicSignals: workerId }],
+      workerId,
+      isWanted: () => true,
+      onResult: (_, result) => resolve(result),
+    });
+  });
 
 const numbered = (worker: string, count: number) => Array.from({ length: count }, (_, i) => `${worker}.${i}`);
 
@@ -342,17 +363,71 @@ describe('coordinator-side verification errors', () => {
     };
     const queue = new VerificationQueue({
       verifier: { threads: 1, verifyPacked: async () => [] },
-      queueMax: 8,
+      ...limitsOf(8),
       waitMs: 0,
       timeoutMs: 1_000,
       onBatch,
     });
-    await assert.rejects(queue.verify(proofOf('a')), /no such metric/);
-    assert.deepEqual(await queue.verify(proofOf('b')), { valid: true });
+    assert.deepEqual(await verifyOne(queue, 'a'), { kind: 'failed', error: new RangeError('no such metric') });
+    assert.deepEqual(await verifyOne(queue, 'b'), { kind: 'valid' });
   });
 });
 
-describe('the batching delay', () => {});
+describe('reports of several proofs', () => {
+  it('reports are divided and combined into full batches, and each resolves with its last proof', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a', 'b'], 64);
+    const [as, bs] = [numbered('a', 100), numbered('b', 30)];
+    const done: string[] = [];
+    void fixture.report(as).then(() => done.push('a'));
+    void fixture.report(bs).then(() => done.push('b'));
+    await fixture.last.settle();
+    assert.deepEqual([fixture.last.names, done], [[...as.slice(64), ...bs.slice(0, 28)], []]);
+    await fixture.last.settle([{ index: 40, confirmed: true }]);
+    assert.deepEqual(done, ['a']);
+    await fixture.drain();
+    assert.deepEqual(done, ['a', 'b']);
+    const notGood = [...fixture.outcomes].filter(([, outcome]) => outcome !== 'good');
+    assert.deepEqual([fixture.outcomes.size, notGood], [130, [['b.4', 'bad']]]);
+  });
+
+  it('an invalid proof gets its result at once, so that the rest of its report can be skipped', async () => {
+    const fixture = new QueueFixture();
+    const names = numbered('x', 50);
+    const done = fixture.report(names);
+    await fixture.last.settle([{ index: 0, confirmed: true }]);
+    assert.deepEqual([...fixture.outcomes], [['x.0', 'bad']]);
+    for (const name of names) fixture.unwanted.add(name);
+    await fixture.last.settle([{ index: 0, confirmed: true }]);
+    await done;
+    assert.deepEqual([fixture.batches.length, fixture.outcomes.get('x.49'), fixture.queue.waiting], [2, 'unwanted', 0]);
+  });
+
+  it('a worker with a long record of valid proofs uses all threads', async () => {
+    const fixture = new QueueFixture(4, 2_000);
+    await fixture.grantCredit(['a'], 256);
+    void fixture.report(numbered('a', 400));
+    assert.deepEqual(
+      fixture.batches.map(({ names }) => names.length),
+      [64, 64, 64, 64],
+    );
+    await fixture.drain();
+  });
+
+  it("a worker's part of the queue grows with its credit up to a quarter, and only the excess of a report is rejected", async () => {
+    const queued: number[] = [];
+    for (const credit of [1, 7, 30]) {
+      const fixture = new QueueFixture(1, 40, 3);
+      await fixture.grantCredit(['a'], credit);
+      void fixture.report(numbered('a', 20));
+      await fixture.drain();
+      const good = [...fixture.outcomes.values()].filter((outcome) => outcome === 'good').length;
+      assert.deepEqual([fixture.outcomes.size, fixture.outcomes.get(`a.${good}`)], [20, 'thrown overloaded']);
+      queued.push(good);
+    }
+    assert.deepEqual(queued, [3, 7, 10]);
+  });
+});
 
 describe('workers without verification credit', () => {
   it('new workers may fill the entire verification queue while no worker has yet sent a valid proof', async () => {
@@ -407,19 +482,19 @@ describe('verification credit', () => {
       items.flatMap(({ publicSignals: name }, index) => (bad.has(name) ? [{ index, confirmed: true }] : []));
     const queue = new VerificationQueue({
       verifier: { threads: 1, verifyPacked },
-      queueMax: 1_000,
+      ...limitsOf(1_000),
       waitMs: 0,
       timeoutMs: 1_000,
       onBatch: (proofs) => sizes.push(proofs),
     });
-    for (let i = 0; i < 4; i++) await queue.verify(proofOf('a'));
+    for (let i = 0; i < 4; i++) await verifyOne(queue, 'a');
     for (let i = 0; i < 5_000; i++) {
       bad.add(`x${i}`);
-      assert.deepEqual(await queue.verify(proofOf(`x${i}`)), { valid: false });
+      assert.deepEqual(await verifyOne(queue, `x${i}`), { kind: 'invalid', error: undefined });
     }
     sizes.length = 0;
     // The first proof is dispatched immediately, and the other four form a batch.
-    await Promise.all(Array.from({ length: 5 }, () => queue.verify(proofOf('a'))));
+    await Promise.all(Array.from({ length: 5 }, () => verifyOne(queue, 'a')));
     assert.deepEqual(sizes, [1, 4]);
   });
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
-import { ProofValidator } from '../../src/coordinator/service/verification.ts';
+import { ProofValidator, type ProofVerdict, type SubmittedProof } from '../../src/coordinator/service/verification.ts';
 import type { TaskSpec } from '../../src/coordinator/state/index.ts';
 import { G1, G2, g1ToJson, g2ToJson } from '../../src/prover/bn254/index.ts';
 import { createProver, type Groth16Proof, type Prover, proofToBytes } from '../../src/prover/internal.ts';
@@ -21,7 +21,21 @@ const TASK: TaskSpec = {
 };
 const SIGNALS = [toBytesBE(7n), toBytesBE(0n)];
 
-const submission = (proof: Uint8Array) => ({ workerId: 'w1', proof, signals: SIGNALS });
+const submission = (proof: Uint8Array): SubmittedProof => ({ spec: TASK, proof, signals: SIGNALS });
+
+/** Validates one report, and returns its verdicts in order. */
+async function verdictsOf(
+  validator: ProofValidator,
+  proofs: readonly SubmittedProof[],
+  { workerId = 'w1', isWanted = true } = {},
+): Promise<(ProofVerdict | undefined)[]> {
+  const verdicts = new Map<SubmittedProof, ProofVerdict>();
+  const onVerdict = (proof: SubmittedProof, verdict: ProofVerdict) => verdicts.set(proof, verdict);
+  await validator.validate({ workerId, proofs, isWanted: () => isWanted, onVerdict });
+  return proofs.map((proof) => verdicts.get(proof));
+}
+
+const ONES = new Uint8Array(256).fill(1);
 
 const g1 = g1ToJson(finite(G1.generator));
 const g2 = g2ToJson(finite(G2.generator));
@@ -53,20 +67,39 @@ describe('ProofValidator', () => {
     // These points are not on the curve, but the validator must still pass them to the verifier, because curve
     // arithmetic must not run on the main thread.
     const validator = validatorWith({ threads: 1, verifyPacked });
-    const verdict = await validator.validate(TASK, submission(new Uint8Array(256).fill(1)));
-    assert.deepEqual(verdict, { ok: false, reason: 'the proof does not verify' });
+    const [verdict] = await verdictsOf(validator, [submission(ONES)]);
+    assert.deepEqual(verdict, { kind: 'invalid', reason: 'the proof does not verify' });
     assert.equal(received.length, 1);
   });
 
-  test("ProofValidator throws a retryable internal error if the verifier rejects the task's public signals", async () => {
+  test("ProofValidator reports a retryable internal error if the verifier rejects the task's public signals", async () => {
     const error = new ZkraftError('public_signals_malformed', 'public signals are 2, but the key has 1');
     const validator = validatorWith({ threads: 1, verifyPacked: async () => [{ index: 0, error, confirmed: true }] });
-    await assert.rejects(validator.validate(TASK, submission(new Uint8Array(256).fill(1))), (thrown: ZkraftError) => {
-      // The error must be retryable, because the worker would otherwise discard its proof.
-      assert.ok(thrown.retryable);
-      assert.match(thrown.message, /public signals are 2/);
-      return thrown.code === 'internal';
+    const [verdict] = await verdictsOf(validator, [submission(ONES)]);
+    assert.ok(verdict?.kind === 'failed' && verdict.error instanceof ZkraftError);
+    // The error must be retryable, because the worker would otherwise discard its proof.
+    assert.ok(verdict.error.retryable);
+    assert.match(verdict.error.message, /public signals are 2/);
+    assert.equal(verdict.error.code, 'internal');
+  });
+
+  test('ProofValidator checks each proof of a report against its own task, and returns its own bytes', async () => {
+    const validator = validatorWith({ threads: 1, verifyPacked: async () => [] });
+    const proofs = [1, 2, 3, 4].map((n) => ({
+      spec: { ...TASK, payload: { kind: 'merkle' as const, root: '7', externalHash: String(n) } },
+      proof: new Uint8Array(256).fill(n),
+      signals: [toBytesBE(7n), toBytesBE(n === 2 ? 1n : BigInt(n))],
+    }));
+    const [first, , third, fourth] = proofs as [SubmittedProof, SubmittedProof, SubmittedProof, SubmittedProof];
+    const valid = ({ proof, signals }: SubmittedProof) => ({
+      kind: 'valid',
+      claim: { proof: Buffer.from(proof).toString('base64'), publicSignals: Buffer.concat(signals).toString('base64') },
     });
+    const ofOtherCircuit = { ...first, spec: { ...first.spec, circuitDigest: 'cd'.repeat(32) } };
+    const verdicts = await verdictsOf(validator, [...proofs, ofOtherCircuit]);
+    assert.equal(verdicts.pop()?.kind, 'failed');
+    const mismatch = { kind: 'invalid', reason: 'a public signal does not match the task' };
+    assert.deepEqual(verdicts, [valid(first), mismatch, valid(third), valid(fourth)]);
   });
 
   test('ProofValidator records verification time only for proofs that were found valid or invalid', async () => {
@@ -85,20 +118,27 @@ describe('ProofValidator', () => {
       const text = await metrics.registry.metrics();
       return Number(/^coordinator_verify_seconds_count(?:\{.*\})? (\d+)$/m.exec(text)?.[1]);
     };
-    await assert.rejects(validator.validate(TASK, submission(new Uint8Array(256))), /full/);
-    const unwanted = { ...submission(new Uint8Array(256).fill(1)), isWanted: () => false };
-    assert.equal(await validator.validate(TASK, unwanted), undefined);
+    assert.equal((await verdictsOf(validator, [submission(new Uint8Array(256))]))[0]?.kind, 'failed');
+    assert.deepEqual(await verdictsOf(validator, [submission(ONES)], { isWanted: false }), [{ kind: 'unwanted' }]);
     assert.equal(await timed(), 0);
-    assert.ok((await validator.validate(TASK, submission(new Uint8Array(256).fill(1))))?.ok);
-    assert.equal(await timed(), 1);
+    await verdictsOf(validator, [submission(ONES), submission(ONES)]);
+    assert.equal(await timed(), 2);
   });
 
   test('ProofValidator accepts a burst of 1,000 proofs from 64 workers with the default queue size', async () => {
     const validator = validatorWith({ threads: 1, verifyPacked: async () => [] });
-    const proof = new Uint8Array(256).fill(1);
-    const fleet = Array.from({ length: 1_000 }, (_, i) => ({ ...submission(proof), workerId: `w${i % 64}` }));
-    const verdicts = await Promise.all(fleet.map((item) => validator.validate(TASK, item)));
-    assert.ok(verdicts.every((verdict) => verdict?.ok === true));
+    const report = (i: number) => verdictsOf(validator, [submission(ONES)], { workerId: `w${i % 64}` });
+    const verdicts = await Promise.all(Array.from({ length: 1_000 }, (_, i) => report(i)));
+    assert.ok(verdicts.every(([verdict]) => verdict?.kind === 'valid'));
+  });
+
+  test('ProofValidator queues 1,024 proofs of a new worker, and 4,096 of one with that many valid proofs', async () => {
+    const validator = validatorWith({ threads: 1, verifyPacked: async () => [] });
+    const proofs = Array.from({ length: 5_000 }, () => submission(ONES));
+    const valid: number[] = [];
+    for (let i = 0; i < 5; i++)
+      valid.push((await verdictsOf(validator, proofs)).filter((verdict) => verdict?.kind === 'valid').length);
+    assert.deepEqual(valid, [1_024, 1_024, 2_048, 4_096, 4_096]);
   });
 
   test('ProofValidator gives the specific reason for rejecting a malformed or invalid proof', async () => {
@@ -106,9 +146,9 @@ describe('ProofValidator', () => {
     try {
       const validator = validatorWith(prover);
       const reasonOf = async (proof: Uint8Array): Promise<string> => {
-        const verdict = await validator.validate(TASK, submission(proof));
+        const [verdict] = await verdictsOf(validator, [submission(proof)]);
         assert.ok(verdict);
-        return verdict.ok ? 'it was accepted' : verdict.reason;
+        return verdict.kind === 'invalid' ? verdict.reason : verdict.kind;
       };
       assert.match(await reasonOf(new Uint8Array(256).fill(1)), /pi_a is not a point of the curve/);
       assert.match(await reasonOf(proofWith(g2ToJson(finite(twistPointOutsideG2())))), /pi_b .*outside the subgroup/);

@@ -643,8 +643,8 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/service/verification-queue.ts',
-        find: '#places.hasRoom(owner)',
-        replace: '#places.hasRoom(owner.slice(0, 0))',
+        find: '#places.hasRoom(owner, room)',
+        replace: '#places.hasRoom(owner.slice(0, 0), room)',
       },
       {
         file: 'src/coordinator/service/verification-queue.ts',
@@ -810,8 +810,8 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/service/verification-queue.ts',
-        find: 'Math.max(1, Math.floor(queueMax / 4))',
-        replace: 'queueMax',
+        find: 'this.#limitOf(workerId) - this.#waitingOf.count(workerId)',
+        replace: 'claims.length',
       },
     ],
   },

@@ -469,7 +469,11 @@ export const MUTANTS: readonly Mutant[] = [
     id: 'invalid-proof-accepted',
     description: 'The leader accepts a proof that fails verification.',
     edits: [
-      { file: 'src/coordinator/service/verification.ts', find: 'return result.valid ?', replace: 'return true ?' },
+      {
+        file: 'src/coordinator/service/verification.ts',
+        find: "if (result.kind === 'valid') return",
+        replace: "if (result.kind === 'valid' || result.kind.startsWith('in')) return",
+      },
     ],
   },
   {

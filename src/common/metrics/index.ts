@@ -39,6 +39,8 @@ export interface Metrics<Table> {
   add(name: Named<Table, 'counter'>, labels?: Labels, value?: number): void;
   /** Converts `durationMs` to seconds and records the result in a histogram. */
   time(name: Named<Table, 'histogram'>, durationMs: number, labels?: Labels): void;
+  /** Like `time`, for `count` events that took the same time. */
+  timeEach(name: Named<Table, 'histogram'>, durationMs: number, count: number): void;
   /** Records a value without unit conversion. */
   observe(name: Named<Table, 'histogram'>, value: number): void;
 }
@@ -74,6 +76,10 @@ export function registerMetrics<Table extends Readonly<Record<string, MetricRow>
     },
     add: (name, labels = {}, value = 1) => counters.get(name)?.inc(labels, value),
     time: (name, durationMs, labels = {}) => histograms.get(name)?.observe(labels, Math.max(0, durationMs) / 1_000),
+    timeEach: (name, durationMs, count) => {
+      const series = histograms.get(name)?.labels({});
+      for (let i = 0; i < count; i++) series?.observe(Math.max(0, durationMs) / 1_000);
+    },
     observe: (name, value) => histograms.get(name)?.observe(value),
   };
 }

@@ -80,6 +80,7 @@ export class Deliveries {
 
   cancel(lease: LeaseRef, reason: string): void {
     const { channel, replica } = this.#options;
+    if (!channel.isOpen(lease.workerId)) return;
     const { term } = replica;
     const value = { lease: { ...lease, epoch: BigInt(lease.epoch) }, reason };
     channel.push(lease.workerId, { term, event: { $case: 'cancellation', value } });
@@ -165,7 +166,8 @@ export class Deliveries {
       return;
     }
     this.#options.onOutcome();
-    await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
+    const isInputLost = taskIds.some((taskId) => !inputs.has(taskId));
+    if (isInputLost) await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
     // Read the state again: tasks may have been cancelled while the inputs were loading.
     const items: AssignmentItem[] = [];
     for (const { spec, attempt } of tasksSharingEpoch(replica.state, lease)) {
@@ -175,7 +177,8 @@ export class Deliveries {
       if (suppliesWitness({ payload, input })) catalog.witnessTasks.add(spec);
       items.push({ taskId, attempt, requestId, traceId, payload: JSON.stringify(payload), input });
     }
-    if (items.length === 0) return;
+    const [firstItem] = items;
+    if (firstItem === undefined) return;
     const circuit = { circuitId: first.spec.circuitId, manifestDigest: fromHex(first.spec.circuitDigest) };
     const value = {
       workerId,
@@ -191,8 +194,10 @@ export class Deliveries {
     };
     const isSent = channel.push(workerId, { term: replica.term, event: { $case: 'assignment', value } });
     if (!isSent) return;
+    const sent = { taskId: firstItem.taskId, workerId, attempt: firstItem.attempt, epoch };
+    leases.sent(sent, now(), { staleMs, timeoutMs });
+    if (!logger.isLevelEnabled('debug')) return;
     for (const { taskId, attempt, requestId, traceId } of items) {
-      leases.sent({ taskId, workerId, attempt, epoch }, now(), { staleMs, timeoutMs });
       logger.debug(
         { request_id: requestId, task_id: taskId, trace_id: traceId, worker_id: workerId, attempt },
         'assignment sent',

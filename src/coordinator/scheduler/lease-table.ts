@@ -1,6 +1,9 @@
 /**
  * The deadlines of all live leases. `sweep` returns the assignments to resend and the leases to expire.
  *
+ * The leases of one assignment are delivered, renewed and started together, so they share their deadlines, and a method
+ * that is given one of them changes those of all. A lease that its worker has dropped expires after the others have ended.
+ *
  * Callers pass in monotonic time in milliseconds. The table is not replicated: a new leader does not know when leases
  * were last renewed, so it gives each lease a full timeout.
  */
@@ -18,18 +21,21 @@ export interface LeaseLimits extends Deadlines {
   readonly deadlinesOf?: (lease: LeaseRef) => Deadlines | undefined;
 }
 
+/** An assignment is sent whole, so it gets one `send`, which names its first lease. Each lease gets its own `expire`. */
 export type LeaseAction =
   | { readonly kind: 'send'; readonly lease: LeaseRef; readonly sends: number }
-  | {
-      readonly kind: 'expire';
-      readonly lease: LeaseRef;
-      readonly code: 'delivery_failed' | 'lease_expired' | 'prover_timeout';
-      readonly message: string;
-    };
+  | ({ readonly kind: 'expire'; readonly lease: LeaseRef } & Expiry);
 
+interface Expiry {
+  readonly code: 'delivery_failed' | 'lease_expired' | 'prover_timeout';
+  readonly message: string;
+}
+
+/** An assignment. */
 interface Entry {
-  readonly lease: LeaseRef;
-  deadlines?: Deadlines | undefined;
+  /** By task ID. Never empty. */
+  readonly leases: Map<string, LeaseRef>;
+  deadlines: Deadlines | undefined;
   grantedMs: number;
   /**
    * Time from which the delivery timeout is measured. `postponeDelivery` resets this time when a temporary error keeps
@@ -42,7 +48,7 @@ interface Entry {
   sends: number;
   sentMs: number;
   /**
-   * Time at which `sweep` last returned this lease as expired. Later sweeps skip the lease until `EXPIRY_RETRY_MS` has
+   * Time at which `sweep` last returned the leases as expired. Later sweeps skip them until `EXPIRY_RETRY_MS` has
    * passed.
    */
   expiryProposedMs: number | undefined;
@@ -56,20 +62,25 @@ const EXPIRY_RETRY_MS = 5_000;
 
 export class LeaseTable {
   readonly #limits: LeaseLimits;
-  readonly #entries = new Map<string, Entry>();
+  /** By lease epoch. */
+  readonly #entries = new Map<number, Entry>();
 
   constructor(limits: LeaseLimits) {
     this.#limits = limits;
   }
 
+  /** Number of leases. */
   get size(): number {
-    return this.#entries.size;
+    return [...this.#entries.values()].reduce((sum, { leases }) => sum + leases.size, 0);
   }
 
-  /** Starts tracking a lease that was just granted or was inherited from the previous leader. */
+  /** Starts tracking a lease that was just granted or was inherited from the previous leader, with full timeouts. */
   grant(lease: LeaseRef, nowMs: number, started = false): void {
-    this.#entries.set(lease.taskId, {
-      lease,
+    const leases = this.#entries.get(lease.epoch)?.leases ?? new Map<string, LeaseRef>();
+    leases.set(lease.taskId, lease);
+    this.#entries.set(lease.epoch, {
+      leases,
+      deadlines: undefined,
       grantedMs: nowMs,
       deliverableMs: nowMs,
       renewedMs: nowMs,
@@ -140,7 +151,9 @@ export class LeaseTable {
   }
 
   end(lease: LeaseRef): void {
-    if (this.#entry(lease) !== undefined) this.#entries.delete(lease.taskId);
+    const leases = this.#entries.get(lease.epoch)?.leases;
+    leases?.delete(lease.taskId);
+    if (leases?.size === 0) this.#entries.delete(lease.epoch);
   }
 
   /**
@@ -157,11 +170,11 @@ export class LeaseTable {
    * worker opens a task stream. `sendsMax` excludes the assignments that this leader has sent more often.
    */
   undelivered(tasks: readonly LiveTask[], sendsMax = Number.POSITIVE_INFINITY): LeaseRef[] {
-    return tasks
-      .map(({ spec }) => this.#entries.get(spec.id))
-      .filter((entry) => entry !== undefined)
-      .filter((entry) => !entry.delivered && entry.sends <= sendsMax)
-      .map((entry) => entry.lease);
+    return tasks.flatMap(({ spec, epoch }) => {
+      const entry = this.#entries.get(epoch ?? 0);
+      const isUndelivered = entry !== undefined && !entry.delivered && entry.sends <= sendsMax;
+      return (isUndelivered && entry.leases.get(spec.id)) || [];
+    });
   }
 
   /** Returns the due actions, which the caller must carry out. */
@@ -170,28 +183,22 @@ export class LeaseTable {
     for (const entry of this.#entries.values()) {
       const isExpiring = entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS;
       if (isExpiring) continue;
-      const action = this.#dueAction(entry, nowMs);
-      if (action === undefined) continue;
-      if (action.kind === 'expire') {
-        if (!mayExpire) continue;
+      const lease = entry.leases.values().next().value as LeaseRef;
+      const due = this.#due(entry, lease, nowMs);
+      if (due === 'send') {
+        actions.push({ kind: 'send', lease, sends: entry.sends });
+      } else if (due !== undefined && mayExpire) {
         entry.expiryProposedMs = nowMs;
+        for (const expired of entry.leases.values()) actions.push({ kind: 'expire', lease: expired, ...due });
       }
-      actions.push(action);
     }
     return actions;
   }
 
-  #dueAction(entry: Entry, nowMs: number): LeaseAction | undefined {
+  #due(entry: Entry, lease: LeaseRef, nowMs: number): Expiry | 'send' | undefined {
     const { leaseMs, deliveryMs, sendsMax, deadlinesOf } = this.#limits;
-    const { lease } = entry;
     entry.deadlines ??= deadlinesOf?.(lease);
     const { staleMs, timeoutMs } = entry.deadlines ?? this.#limits;
-    const expire = (code: 'delivery_failed' | 'lease_expired' | 'prover_timeout', message: string): LeaseAction => ({
-      kind: 'expire',
-      lease,
-      code,
-      message,
-    });
     const isStale = nowMs - entry.grantedMs >= staleMs;
     if (!entry.delivered) {
       if (nowMs - entry.sentMs < deliveryMs) return undefined;
@@ -206,7 +213,7 @@ export class LeaseTable {
       if (entry.sends >= sendsMax || isDeliveryOverdue) {
         return expire('delivery_failed', `worker ${lease.workerId} did not acknowledge the task assignment in time`);
       }
-      return { kind: 'send', lease, sends: entry.sends };
+      return 'send';
     }
     if (nowMs - entry.renewedMs >= leaseMs) {
       return expire('lease_expired', `worker ${lease.workerId} did not renew the lease for ${formatMs(leaseMs)}`);
@@ -227,7 +234,9 @@ export class LeaseTable {
   }
 
   #entry(lease: LeaseRef): Entry | undefined {
-    const entry = this.#entries.get(lease.taskId);
-    return entry?.lease.epoch === lease.epoch ? entry : undefined;
+    const entry = this.#entries.get(lease.epoch);
+    return entry?.leases.has(lease.taskId) ? entry : undefined;
   }
 }
+
+const expire = (code: Expiry['code'], message: string): Expiry => ({ code, message });

@@ -41,6 +41,9 @@ interface Timing {
   completed: number;
 }
 
+const unmeteredMsOf = (work: Timing, nowMs: number): number =>
+  Math.max(0, Math.round(nowMs + work.borrowedMs - Math.max(work.startedMs, work.meteredMs)));
+
 /** See `Expectation` in circuit-limits.ts. */
 interface Speed {
   workerMs?: number;
@@ -104,7 +107,7 @@ export class WorkerSpeeds {
     const work = this.#running.get(lease.epoch);
     if (work === undefined) return undefined;
     const shares = Math.max(1, Math.min(sharers, work.unmeteredTasks));
-    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / shares);
+    const provingMs = Math.round(unmeteredMsOf(work, nowMs) / shares);
     work.unmeteredTasks -= 1;
     work.meteredMs = Math.max(work.startedMs, work.meteredMs) + provingMs;
     return provingMs;
@@ -119,9 +122,10 @@ export class WorkerSpeeds {
     if (work === undefined || work.unmeteredTasks <= 0) return;
     let wantedMs = Math.max(0, Math.round(ms));
     for (const lender of lenders) {
+      if (wantedMs === 0) return;
       const other = this.#running.get(lender.epoch);
       if (other === undefined || other.unmeteredTasks <= 0) continue;
-      const movedMs = Math.min(wantedMs, this.unmeteredMs(lender, nowMs));
+      const movedMs = Math.min(wantedMs, unmeteredMsOf(other, nowMs));
       other.borrowedMs -= movedMs;
       work.borrowedMs += movedMs;
       wantedMs -= movedMs;
@@ -135,7 +139,7 @@ export class WorkerSpeeds {
   shareWarmUp(lease: Assignment, owner: string, loadMs: number, hasMoreTasks: () => boolean, nowMs: number): void {
     const work = this.#running.get(lease.epoch);
     if (work === undefined || work.unmeteredTasks <= 0) return;
-    const shareMs = Math.round(WARM_UP.share * this.unmeteredMs(lease, nowMs));
+    const shareMs = Math.round(WARM_UP.share * unmeteredMsOf(work, nowMs));
     const ownMs = work.isFirstProof ? shareMs : Math.min(shareMs, loadMs);
     const waitingMs = this.#warmUpMs.get(owner) ?? 0;
     const passedMs = work.isFirstProof ? waitingMs + ownMs : ownMs;
@@ -147,12 +151,11 @@ export class WorkerSpeeds {
   /** Returns the time of the task's assignment that `meter` has not attributed, or 0 if that is unknown. */
   unmeteredMs({ epoch }: Assignment, nowMs: number): number {
     const work = this.#running.get(epoch);
-    if (work === undefined) return 0;
-    return Math.max(0, Math.round(nowMs + work.borrowedMs - Math.max(work.startedMs, work.meteredMs)));
+    return work === undefined ? 0 : unmeteredMsOf(work, nowMs);
   }
 
   /**
-   * Records an accepted proof.
+   * Records accepted proofs of one assignment.
    *
    * - `isLast`: whether no other task of the same assignment is still leased.
    * - `elapsedMs`: time since this leader granted or inherited the lease.
@@ -167,10 +170,11 @@ export class WorkerSpeeds {
     elapsedMs: number,
     nowMs: number,
     circuitOwner?: string,
+    proofs = 1,
   ): void {
     const work = this.#running.get(epoch);
     if (work === undefined) return;
-    work.completed += 1;
+    work.completed += proofs;
     if (!isLast) return;
     this.#running.delete(epoch);
     const isBehind = this.#isLeaderBehind();

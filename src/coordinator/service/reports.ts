@@ -10,12 +10,7 @@
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
 import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
-import {
-  RemoteError,
-  type ReportCompletionRequest,
-  type ReportFailureRequest,
-  type TaskProof,
-} from '../../common/rpc/index.ts';
+import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import type { PackedClaim } from '../../prover/internal.ts';
 import {
@@ -36,21 +31,18 @@ import {
   assignmentsOf,
   hasExternalProver,
   isLastAttempt,
-  isSameRequest,
   type LeaseRef,
   type LiveTask,
-  liveLease,
-  logFieldsIn,
   logFieldsOf,
   mayAct,
   type StateEvent,
   type Task,
-  tasksSharingEpoch,
   taskUnder,
 } from '../state/index.ts';
+import { taskLines } from '../task-log.ts';
 import { type CircuitSuspender, describeClaim, describeFailure, evaluateClaim, type FaultVerdict } from './faults.ts';
 import { checkLease } from './requests.ts';
-import type { ProofValidator } from './verification.ts';
+import type { ProofValidator, SubmittedProof } from './verification.ts';
 
 export interface ReportsOptions {
   readonly replica: Replica;
@@ -67,12 +59,23 @@ export interface ReportsOptions {
   readonly now: () => number;
 }
 
-interface VerifiedProof {
-  readonly claim: PackedClaim;
-  readonly provingMs: number;
+/** A reported proof of a task that is leased to the reporting worker. */
+interface LeasedProof extends SubmittedProof {
   readonly lease: LeaseRef;
   readonly task: LiveTask;
   readonly backend: string;
+  provingMs: number;
+  /** Set once the proof is verified. */
+  claim: PackedClaim | undefined;
+}
+
+type VerifiedProof = LeasedProof & { readonly claim: PackedClaim };
+
+/** What has become of the proofs of a completion report that are not accepted. */
+interface Outcomes {
+  readonly rejections: Map<string, unknown>;
+  /** The leases that get `stale_lease` once the leader has confirmed its leadership. */
+  readonly stale: LeaseRef[];
 }
 
 /** The errors of a report's rejected proofs, by task ID. */
@@ -96,9 +99,7 @@ export class Reports {
   async acknowledge(lease: LeaseRef, keyHash: string): Promise<void> {
     if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
     await this.#liveTask(lease);
-    const { replica, leases, now } = this.#options;
-    // Tasks that were assigned together are delivered in one message, so one acknowledgement renews all their leases.
-    for (const task of tasksSharingEpoch(replica.state, lease)) leases.renew(liveLease(task) ?? lease, now());
+    this.#options.leases.renew(lease, this.#options.now());
   }
 
   async start(lease: LeaseRef, keyHash: string): Promise<void> {
@@ -117,46 +118,73 @@ export class Reports {
    * not affect the others.
    */
   complete(request: ReportCompletionRequest, keyHash: string): Promise<Rejections> {
-    const { proofs, timings, tasksAhead = 0 } = request;
-    const { replica, now } = this.#options;
-    const receivedAtMs = replica.nowMs;
-    const verifyingSinceMs = now();
-    const rejections = new Map<string, unknown>();
-    const newTasks: LiveTask[] = [];
-    const checks: Promise<VerifiedProof | undefined>[] = [];
-    for (const [position, proof] of proofs.entries()) {
-      const lease = checkLease(proof.lease);
+    const { replica } = this.#options;
+    const outcomes: Outcomes = { rejections: new Map(), stale: [] };
+    const leased: LeasedProof[] = [];
+    const repeated = new Map<string, Promise<Rejections>>();
+    for (const { lease: reported, proof, publicSignals: signals, backend } of request.proofs) {
+      const lease = checkLease(reported);
       const task = taskUnder(replica.state, lease);
-      let check: Promise<VerifiedProof | undefined>;
-      if (!this.#isHolder(lease, keyHash)) check = this.#rejectStale(lease);
-      else if (task === undefined) check = this.#requireCompleted(lease);
-      else if (this.#verifying.has(task)) check = this.#awaitEarlierReport(task);
-      else {
-        if (newTasks.length === 0) this.#moveSharedTime(lease, task, request);
-        newTasks.push(task);
-        check = this.#verify(lease, task, proof, proofs.length - position, tasksAhead);
-      }
-      const recordRejection = (error: unknown): undefined => {
-        rejections.set(lease.taskId, error);
-      };
-      checks.push(check.catch(recordRejection));
+      const earlier = task && this.#verifying.get(task);
+      if (!this.#isHolder(lease, keyHash)) outcomes.stale.push(lease);
+      else if (task === undefined) this.#requireCompleted(lease, outcomes);
+      else if (earlier !== undefined) repeated.set(lease.taskId, earlier);
+      else leased.push({ lease, task, spec: task.spec, proof, signals, backend, provingMs: 0, claim: undefined });
     }
-    const done = Promise.all(checks).then(async (checked) => {
-      const verified = checked.filter((proof) => proof !== undefined);
-      const heldMs = receivedAtMs - (verified[0]?.task.assignedAtMs ?? receivedAtMs);
-      try {
-        await this.#accept(verified, boundStages(timings, heldMs, now() - verifyingSinceMs), rejections);
-      } catch (error) {
-        for (const { lease, task, provingMs } of verified) {
-          rejections.set(lease.taskId, error);
-          this.#provingMs.set(task, provingMs);
-        }
-      }
-      for (const task of newTasks) this.#verifying.delete(task);
-      return rejections;
+    const done = this.#complete(request, leased, repeated, outcomes).finally(() => {
+      for (const { task } of leased) this.#verifying.delete(task);
     });
-    for (const task of newTasks) this.#verifying.set(task, done);
+    for (const { task } of leased) this.#verifying.set(task, done);
     return done;
+  }
+
+  /** `repeated` has the tasks whose earlier report is still in progress. They get the outcome of that report. */
+  async #complete(
+    request: ReportCompletionRequest,
+    leased: readonly LeasedProof[],
+    repeated: ReadonlyMap<string, Promise<Rejections>>,
+    outcomes: Outcomes,
+  ): Promise<Rejections> {
+    const { replica, now } = this.#options;
+    const { rejections, stale } = outcomes;
+    const [first] = leased;
+    if (first !== undefined) {
+      const heldMs = replica.nowMs - (first.task.assignedAtMs ?? replica.nowMs);
+      const verifyingSinceMs = now();
+      this.#meter(first, leased, request);
+      const verified = await this.#verify(first, leased, outcomes);
+      await this.#accept(verified, boundStages(request.timings, heldMs, now() - verifyingSinceMs), outcomes);
+    }
+    for (const [taskId, earlier] of repeated) {
+      const rejected = await earlier;
+      if (rejected.has(taskId)) rejections.set(taskId, rejected.get(taskId));
+    }
+    if (stale.length === 0) return rejections;
+    try {
+      await this.#confirmStale(stale);
+      for (const lease of stale) rejections.set(lease.taskId, staleError(lease));
+    } catch (error) {
+      for (const { taskId } of stale) rejections.set(taskId, error);
+    }
+    return rejections;
+  }
+
+  /**
+   * Renews the assignment and sets each proof's `provingMs`, before verification, which is not the worker's work. The
+   * proofs share their time with the report's `tasksAhead` later tasks.
+   */
+  #meter(first: LeasedProof, leased: readonly LeasedProof[], request: ReportCompletionRequest): void {
+    const { leases, speeds, now } = this.#options;
+    const nowMs = now();
+    leases.renew(first.lease, nowMs);
+    this.#moveSharedTime(first.lease, first.task, request);
+    let sharers = leased.length + (request.tasksAhead ?? 0);
+    for (const proof of leased) {
+      const { lease, task } = proof;
+      // A repeated report keeps its first measurement, and a lease that this leader has not timed gets an estimate.
+      proof.provingMs = this.#provingMs.get(task) ?? speeds.meter(lease, nowMs, sharers) ?? this.#estimateMs(task);
+      sharers -= 1;
+    }
   }
 
   /**
@@ -177,30 +205,33 @@ export class Reports {
       const workMs = (proofs.length + tasksAhead) * (timings.witness + timings.proof + timings.verification);
       const excessMs = workMs - speeds.unmeteredMs(lease, now());
       // A worker starts its assignments in order, so those that waited are the newest.
-      speeds.borrow(lease, others().reverse(), Math.min(excessMs, othersWaitedMs), now());
+      if (excessMs > 0) speeds.borrow(lease, others().reverse(), Math.min(excessMs, othersWaitedMs), now());
     }
     const hasMoreTasks = () => scheduler.fair.isBacklogged(spec.owner) || others().some(({ tasks }) => tasks > 1);
     speeds.shareWarmUp(lease, spec.owner, proofs.length * (timings?.load ?? 0), hasMoreTasks, now());
   }
 
-  /** Gives a repeated proof the outcome of the task's report that is still in progress. */
-  async #awaitEarlierReport(task: LiveTask): Promise<undefined> {
-    const rejections = await this.#verifying.get(task);
-    if (rejections?.has(task.spec.id)) throw rejections.get(task.spec.id);
+  /** Commits verified proofs. Adds those that could not be committed, or whose leases ended first, to `outcomes`. */
+  async #accept(verified: readonly VerifiedProof[], stagesMs: StagesMs, outcomes: Outcomes): Promise<void> {
+    try {
+      const events = await this.#commit(verified, stagesMs);
+      const accepted: VerifiedProof[] = [];
+      for (const [i, proof] of verified.entries()) {
+        if (events[i]?.kind === 'completed') accepted.push(proof);
+        else this.#requireCompleted(proof.lease, outcomes);
+      }
+      this.#recordAccepted(accepted);
+    } catch (error) {
+      this.#askAgain(verified, error, outcomes);
+    }
   }
 
-  /** Commits verified proofs, and adds those whose leases ended first to `rejections`. */
-  async #accept(
-    verified: readonly VerifiedProof[],
-    stagesMs: StagesMs,
-    rejections: Map<string, unknown>,
-  ): Promise<void> {
-    const events = await this.#commit(verified, stagesMs);
-    this.#recordAccepted(verified.filter((_, i) => events[i]?.kind === 'completed'));
-    const late = verified.filter((_, i) => events[i]?.kind !== 'completed');
-    await Promise.all(
-      late.map(({ lease }) => this.#requireCompleted(lease).catch((error) => rejections.set(lease.taskId, error))),
-    );
+  /** Rejects proofs that the worker may send again. */
+  #askAgain(proofs: readonly LeasedProof[], error: unknown, { rejections }: Outcomes): void {
+    for (const { lease, task, provingMs } of proofs) {
+      rejections.set(lease.taskId, error);
+      this.#provingMs.set(task, provingMs);
+    }
   }
 
   /**
@@ -232,16 +263,10 @@ export class Reports {
   /** Counts and logs proofs. Consecutive proofs of one request and backend share a log line. */
   #recordAccepted(accepted: readonly VerifiedProof[]): void {
     const { catalog, metrics, logger } = this.#options;
-    let taskIds: string[] = [];
-    for (const [i, { lease, task, backend }] of accepted.entries()) {
-      const { circuitId, circuitDigest } = task.spec;
-      taskIds.push(lease.taskId);
-      const next = accepted[i + 1];
-      const sharesLineWithNext =
-        next !== undefined && isSameRequest(next.task.spec, task.spec) && next.backend === backend;
-      if (sharesLineWithNext) continue;
-      const tasks = taskIds.length;
-      this.#suspender.recordSuccess(circuitDigest, !catalog.witnessTasks.has(task.spec));
+    for (const { first, tasks, fields } of taskLines(accepted, specOf, (a, b) => a.backend === b.backend)) {
+      const { lease, spec, backend } = first;
+      const { circuitId, circuitDigest } = spec;
+      this.#suspender.recordSuccess(circuitDigest, !catalog.witnessTasks.has(spec));
       // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits,
       // so those IDs would make the set of label values unbounded.
       const proved = catalog.cached(circuitDigest);
@@ -249,10 +274,9 @@ export class Reports {
       const circuit = isBuiltIn ? circuitId : 'other';
       metrics.add('coordinator_proofs_total', { circuit, backend: isBackendName(backend) ? backend : 'other' }, tasks);
       logger.info(
-        { backend: backend.slice(0, 32), task_ids: tasks > 1 ? taskIds : undefined, ...this.#fields(lease, task) },
+        { backend: backend.slice(0, 32), worker_id: lease.workerId, attempt: lease.attempt, ...fields },
         'proof verified and accepted',
       );
-      taskIds = [];
     }
   }
 
@@ -322,47 +346,56 @@ export class Reports {
     return evaluateClaim(failure, earlier, fleet.ableToRun(spec, [...earlier, failure]));
   }
 
-  /**
-   * Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits.
-   * `remaining` counts this proof and those after it in the report. They share their time with `tasksAhead` later tasks.
-   */
-  #verify(
-    lease: LeaseRef,
-    task: LiveTask,
-    request: TaskProof,
-    remaining: number,
-    tasksAhead: number,
-  ): Promise<VerifiedProof> {
-    const { replica, validator, leases, speeds, now } = this.#options;
-    const nowMs = now();
-    leases.renew(lease, nowMs);
-    // Measure the time before verification, which is not the worker's work.
-    // A repeated report keeps its first measurement, and a lease that this leader has not timed gets an estimate.
-    let measuredMs = this.#provingMs.get(task);
-    measuredMs ??= speeds.meter(lease, nowMs, remaining + tasksAhead);
-    const provingMs = measuredMs ?? this.#estimateMs(task);
-    const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
-    const { proof, publicSignals: signals, backend } = request;
-    const expectsMore = remaining > 1;
-    return validator.validate(task.spec, { workerId: lease.workerId, proof, signals, expectsMore, isWanted }).then(
-      (verdict) => {
-        if (verdict === undefined) return this.#rejectStale(lease);
-        return verdict.ok
-          ? { lease, task, backend, claim: verdict.claim, provingMs }
-          : this.#badProof(lease, task, verdict.reason);
+  /** Returns the valid proofs, and adds the others to `outcomes`. */
+  async #verify(first: LeasedProof, proofs: readonly LeasedProof[], outcomes: Outcomes): Promise<VerifiedProof[]> {
+    const { replica, validator } = this.#options;
+    const penalties: Promise<unknown>[] = [];
+    const failures = new Map<unknown, LeasedProof[]>();
+    const validation = validator.validate({
+      workerId: first.lease.workerId,
+      proofs,
+      isWanted: ({ lease }) => replica.isLeader && taskUnder(replica.state, lease) !== undefined,
+      onVerdict: (proof, verdict) => {
+        const { lease, task } = proof;
+        switch (verdict.kind) {
+          case 'valid':
+            proof.claim = verdict.claim;
+            break;
+          case 'unwanted':
+            outcomes.stale.push(lease);
+            break;
+          case 'invalid': {
+            const penalty = this.#badProof(lease, task, verdict.reason);
+            penalties.push(penalty.catch((error) => outcomes.rejections.set(lease.taskId, error)));
+            break;
+          }
+          case 'failed': {
+            const alike = failures.get(verdict.error) ?? [];
+            alike.push(proof);
+            failures.set(verdict.error, alike);
+          }
+        }
       },
-      (thrown: unknown) => {
-        const error = ZkraftError.from(thrown);
-        this.#provingMs.set(task, provingMs);
-        this.#options.progress.recordStep('verification', error);
-        if (!isTransient(error)) throw thrown;
-        this.#options.logger.warn(
-          { ...this.#fields(lease, task), err: error },
-          'verification is temporarily unavailable; the worker will resubmit the proof',
-        );
-        throw asRetryable(error);
-      },
-    );
+    });
+    await validation.catch((thrown: unknown) => failures.set(thrown, [...proofs]));
+    for (const [thrown, failed] of failures) this.#askAgain(failed, this.#verificationError(failed, thrown), outcomes);
+    if (penalties.length > 0) await Promise.all(penalties);
+    return proofs.filter((proof): proof is VerifiedProof => proof.claim !== undefined);
+  }
+
+  /** Records why the leader could not verify proofs, and returns the error for their worker. */
+  #verificationError(failed: readonly LeasedProof[], thrown: unknown): unknown {
+    const { progress, logger } = this.#options;
+    const error = ZkraftError.from(thrown);
+    progress.recordStep('verification', error);
+    if (!isTransient(error)) return thrown;
+    for (const { first, fields } of taskLines(failed, specOf, isSameAttempt)) {
+      logger.warn(
+        { worker_id: first.lease.workerId, attempt: first.lease.attempt, ...fields, err: error },
+        'verification is temporarily unavailable; the worker will resubmit the proof',
+      );
+    }
+    return asRetryable(error);
   }
 
   #estimateMs({ spec }: LiveTask): number {
@@ -388,17 +421,17 @@ export class Reports {
   }
 
   /**
-   * Rejects unless the task was already completed under this lease, as happens when a worker resends its proof after a
-   * lost response.
+   * Marks a lease as stale unless the task was already completed under it, as happens when a worker resends its proof
+   * after a lost response.
    */
-  async #requireCompleted(lease: LeaseRef): Promise<undefined> {
+  #requireCompleted(lease: LeaseRef, { stale }: Outcomes): void {
     const task = this.#options.replica.state.tasks.get(lease.taskId);
     const isCompleted =
       task?.phase === 'completed' &&
       task.workerId === lease.workerId &&
       task.attempt === lease.attempt &&
       task.epoch === lease.epoch;
-    return isCompleted ? undefined : await this.#rejectStale(lease);
+    if (!isCompleted) stale.push(lease);
   }
 
   /** Returns false if the lease's worker is registered with a key other than the caller's. */
@@ -412,25 +445,39 @@ export class Reports {
   }
 
   async #rejectStale(lease: LeaseRef): Promise<never> {
+    await this.#confirmStale([lease]);
+    throw staleError(lease);
+  }
+
+  /** Counts and logs reports on stale leases. Rejects if this node cannot confirm its leadership. */
+  async #confirmStale(leases: readonly LeaseRef[]): Promise<void> {
     const { replica, metrics, logger } = this.#options;
     await replica.log.readIndex();
-    metrics.add('coordinator_stale_reports_total');
-    const { taskId, workerId, attempt } = lease;
-    logger.info(
-      { worker_id: workerId, attempt, ...logFieldsIn(replica.state, taskId) },
-      'rejected a worker report because the worker does not hold the current lease',
-    );
-    throw new ZkraftError(
-      'stale_lease',
-      `this worker holds no current lease on task ${taskId} (attempt ${attempt}, epoch ${lease.epoch})`,
-      { field: 'lease', remedy: 'discard the task' },
-    );
+    metrics.add('coordinator_stale_reports_total', {}, leases.length);
+    const specIn = ({ taskId }: LeaseRef) => replica.state.tasks.get(taskId)?.spec ?? { id: taskId };
+    for (const { first, fields } of taskLines(leases, specIn, (a, b) => a.attempt === b.attempt)) {
+      logger.info(
+        { worker_id: first.workerId, attempt: first.attempt, ...fields },
+        'rejected a worker report because the worker does not hold the current lease',
+      );
+    }
   }
 
   #fields(lease: LeaseRef, task: Task): Record<string, unknown> {
     return { worker_id: lease.workerId, attempt: lease.attempt, ...logFieldsOf(task.spec) };
   }
 }
+
+const specOf = ({ spec }: LeasedProof): LiveTask['spec'] => spec;
+
+const isSameAttempt = (a: LeasedProof, b: LeasedProof): boolean => a.lease.attempt === b.lease.attempt;
+
+const staleError = ({ taskId, attempt, epoch }: LeaseRef): ZkraftError =>
+  new ZkraftError(
+    'stale_lease',
+    `this worker holds no current lease on task ${taskId} (attempt ${attempt}, epoch ${epoch})`,
+    { field: 'lease', remedy: 'discard the task' },
+  );
 
 /**
  * Builds a deduplication key from all lease fields, so that a report with a forged lease is never treated as a

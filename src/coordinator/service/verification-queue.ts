@@ -1,5 +1,5 @@
 /**
- * Queues proofs for the verifier threads and combines them into batches.
+ * Queues reports of proofs for the verifier threads, and divides or combines them into batches.
  *
  * Batch verification more than halves the cost per proof, so up to 64 queued proofs with the same verification key are
  * verified together. If proofs arrive less than `waitMs` apart, they wait up to `waitMs` for a batch to fill.
@@ -9,14 +9,14 @@
  * proofs per batch are then confirmed by the BigInt verifier, at 80 ms each. These rules limit the effect on honest
  * workers:
  *
- * - A worker's credit is the number of its valid proofs since its last invalid one, up to 64. The worker can have at
- *   most that many proofs in running batches, and can cause at most one batch per thread to fail before the credit is
- *   reset.
+ * - A worker's credit is the number of its valid proofs since its last invalid one. The worker can have at most that many
+ *   proofs in running batches, and can cause at most one batch per thread to fail before the credit is reset.
  * - Proofs from workers without credit are verified individually, on one thread at a time, alternating with batches.
  * - A proof is verified again individually if its rejection is unconfirmed (`BadProof.confirmed` is false) or if
  *   verifying its batch threw an error. A proof that crashes a thread therefore causes no other proof to fail.
- * - One worker can queue at most a quarter of `queueMax`. Its number of leases is no bound, because it can end a lease
- *   whose proof is queued and get another. Such proofs are dropped when their turn comes, or when the queue is full.
+ * - One worker can queue `newWorkerMax` proofs, or as many as its credit, up to a quarter of `queueMax`. Its number of
+ *   leases is no bound, because it can end a lease whose proof is queued and get another. Such proofs are dropped when
+ *   their turn comes, or when the queue is full.
  *
  * An owner's circuits decide what its valid proofs cost. Each owner is therefore charged the measured time of its proofs,
  * including the preparation of their key, and the owner with the lowest charge goes next. Owners also share the queue.
@@ -28,29 +28,39 @@ import type { VerificationKey } from '../../common/index.ts';
 import { SharedResource, ZkraftError } from '../../common/index.ts';
 import { BATCH_SLICE, type BadProof, type PackedClaim, type Prover } from '../../prover/internal.ts';
 
-export interface QueuedProof {
+/** Proofs that a worker reported together. The callbacks take an index in `claims`, and must not throw. */
+export interface QueuedReport {
   readonly owner: string;
   /** Digest of the pinned manifest, which identifies the verification key. */
   readonly circuitDigest: string;
   readonly verificationKey: VerificationKey;
   readonly workerId: string;
-  readonly claim: PackedClaim;
-  /** Whether further proofs follow in the same report, so that even the first waits for a batch to fill. */
-  readonly expectsMore?: boolean | undefined;
-  /** Returns false if the result is no longer needed. */
-  readonly isWanted: () => boolean;
+  readonly claims: readonly PackedClaim[];
+  /** Returns false if a proof's result is no longer needed. */
+  readonly isWanted: (index: number) => boolean;
+  /** Receives each proof's result as soon as it is known, so that an invalid proof can end the leases of the others. */
+  readonly onResult: (index: number, result: VerificationResult) => void;
 }
 
 /**
- * The result of verifying one proof, or undefined if the proof was skipped because `isWanted` returned false. `error`
- * is set for a malformed proof.
+ * The result for one proof. An `invalid` proof has an `error` if it is malformed. `failed` never means that the proof is
+ * invalid. Its `error` is `overloaded`, an error of the verifier, or `internal` if the task's public signals or
+ * verification key are malformed.
  */
-export type VerificationResult = { readonly valid: boolean; readonly error?: ZkraftError } | undefined;
+export type VerificationResult =
+  | { readonly kind: 'valid' }
+  | { readonly kind: 'unwanted' }
+  | { readonly kind: 'invalid'; readonly error: ZkraftError | undefined }
+  | { readonly kind: 'failed'; readonly error: unknown };
 
 export interface VerificationQueueOptions {
   readonly verifier: Pick<Prover, 'verifyPacked' | 'threads'>;
   /** Maximum number of one owner's queued proofs. All owners together can queue twice as many. */
   readonly queueMax: number;
+  /** Number of proofs that a worker can queue whatever its credit. */
+  readonly newWorkerMax: number;
+  /** Number of proofs awaiting individual verification beyond which workers without credit can queue none. */
+  readonly individualMax: number;
   /** Maximum time that a proof waits for its batch to fill while a thread is idle. */
   readonly waitMs: number;
   /** Timeout for verifying one batch. */
@@ -71,26 +81,40 @@ const CHECKS_PER_REJECTION = 64;
  */
 const CREDITS_MAX = 10_000;
 
-interface Entry extends QueuedProof {
-  /** Time at which the proof stops waiting for its batch to fill. */
+interface Report extends QueuedReport {
+  /** Time at which the proofs stop waiting for their batch to fill. */
   readonly dueMs: number;
-  readonly resolve: (result: VerificationResult) => void;
-  readonly reject: (error: unknown) => void;
-  /**
-   * Whether the proof must be verified individually, because batch verification did not establish whether this proof is
-   * valid.
-   */
-  individual: boolean;
+  /** Number of proofs that have no result yet. */
+  unsettled: number;
+  readonly resolve: () => void;
 }
+
+/** Some of a report's proofs. */
+interface Entry {
+  readonly report: Report;
+  indices: readonly number[];
+  /** Whether the proofs must be verified individually, because their batch did not establish whether they are valid. */
+  readonly individual: boolean;
+}
+
+/** The first `count` proofs of a queued entry. */
+interface Part {
+  readonly entry: Entry;
+  readonly count: number;
+}
+
+const sizeOf = (parts: readonly Part[]): number => parts.reduce((sum, { count }) => sum + count, 0);
 
 export class VerificationQueue {
   readonly #options: VerificationQueueOptions;
   readonly #slots: number;
   readonly #waitMs: number;
+  /** The most proofs that one worker can queue. */
+  readonly #workerMax: number;
   #waiting: Entry[] = [];
   /**
-   * Credit by worker ID: the number of valid proofs since the worker's last invalid one, capped at the maximum batch
-   * size. Workers with zero credit have no entry.
+   * Credit by worker ID: the number of valid proofs since the worker's last invalid one. Workers with zero credit have
+   * no entry.
    */
   readonly #credits = new LRUCache<string, number>({ max: CREDITS_MAX });
   readonly #inFlight = new Tally();
@@ -103,7 +127,7 @@ export class VerificationQueue {
    * no longer needed.
    */
   #overflows = 0;
-  /** Arrival time of the previous proof. */
+  /** Arrival time of the previous report. */
   #lastMs = Number.NEGATIVE_INFINITY;
   #running = 0;
   #individualIsRunning = false;
@@ -114,11 +138,12 @@ export class VerificationQueue {
     this.#options = options;
     this.#slots = Math.max(1, options.verifier.threads);
     this.#waitMs = options.waitMs;
+    this.#workerMax = Math.max(1, Math.floor(options.queueMax / 4));
     this.#places = new SharedResource({ total: 2 * options.queueMax, unit: 'queued proofs' });
   }
 
   get waiting(): number {
-    return this.#waiting.length;
+    return this.#places.used;
   }
 
   waitingOf(owner: string): number {
@@ -126,87 +151,105 @@ export class VerificationQueue {
   }
 
   /**
-   * Queues a proof and resolves with its result.
+   * Queues a report's proofs, and resolves when `onResult` has been called for each of them.
    *
-   * Rejects with `overloaded` if the owner's share is full or this worker has a quarter of `queueMax`. Once any worker
-   * has credit, a worker without credit also gets `overloaded` while proofs awaiting individual verification fill half
-   * of `queueMax`. Also rejects with the verifier's errors, and with `internal` if the task's public signals or
-   * verification key are malformed. A rejected promise never means that the proof is invalid.
+   * The proofs that exceed the limit of the owner or of the worker fail with `overloaded`. Once any worker has credit, so
+   * do those of a worker without credit that exceed `individualMax`.
    */
-  verify(proof: QueuedProof): Promise<VerificationResult> {
-    const overload = this.#overloadError(proof);
-    if (overload) return Promise.reject(overload);
-    return new Promise((resolve, reject) => {
+  verify(queued: QueuedReport): Promise<void> {
+    const { owner, circuitDigest, verificationKey, workerId, claims, isWanted, onResult } = queued;
+    if (claims.length === 0) return Promise.resolve();
+    return new Promise((resolve) => {
       const nowMs = performance.now();
-      const mayFillBatch = proof.expectsMore || nowMs - this.#lastMs < this.#waitMs;
-      const dueMs = mayFillBatch ? nowMs + this.#waitMs : nowMs;
-      this.#lastMs = nowMs;
-      const { owner, circuitDigest, verificationKey, workerId, claim, isWanted } = proof;
-      this.#waiting.push({
+      const mayFillBatch = claims.length > 1 || nowMs - this.#lastMs < this.#waitMs;
+      const report: Report = {
         owner,
         circuitDigest,
         verificationKey,
         workerId,
-        claim,
+        claims,
         isWanted,
-        dueMs,
+        onResult,
+        dueMs: mayFillBatch ? nowMs + this.#waitMs : nowMs,
+        unsettled: claims.length,
         resolve,
-        reject,
-        individual: false,
-      });
-      this.#count(proof, 1);
+      };
+      const indices = claims.map((_, index) => index);
+      const excess = indices.splice(this.#makeRoom(report));
+      if (indices.length > 0) {
+        this.#lastMs = nowMs;
+        this.#waiting.push({ report, indices, individual: false });
+        this.#count(report, indices.length);
+      }
+      if (excess.length > 0) settle(report, excess, { kind: 'failed', error: this.#overloadError(workerId) });
       this.#dispatch();
     });
   }
 
-  #overloadError({ owner, workerId }: QueuedProof): ZkraftError | undefined {
-    const { queueMax } = this.#options;
-    const workerMax = Math.max(1, Math.floor(queueMax / 4));
-    // Reject a proof from a worker without credit (no record of consecutive valid proofs) if proofs awaiting individual
-    // verification fill half the queue. Skip this limit while no worker has credit, as is the case under a new leader.
-    const exceedsNoCreditLimit = (): boolean =>
-      this.#credits.size > 0 &&
-      this.#creditOf(workerId) === 0 &&
-      this.#waiting.length >= queueMax / 2 &&
-      this.#waiting.filter((entry) => this.#isIndividual(entry)).length >= queueMax / 2;
-    const full = (): boolean =>
-      !this.#places.hasRoom(owner) || this.#waitingOf.count(workerId) >= workerMax || exceedsNoCreditLimit();
-    if (!full()) return undefined;
-    this.#overflows += 1;
-    const isScanDue = this.#overflows * CHECKS_PER_REJECTION >= this.#waiting.length;
-    if (isScanDue) this.#dropUnwanted();
-    if (!full()) return undefined;
-    const isWorkerLimit = this.#waitingOf.count(workerId) >= workerMax;
-    const waiting = isWorkerLimit ? `${workerMax} proofs from this worker` : `${this.#waiting.length} proofs`;
+  /** Returns how many of a report's proofs can be queued. */
+  #makeRoom(report: Report): number {
+    const room = this.#roomFor(report);
+    if (room === report.claims.length) return room;
+    this.#overflows += report.claims.length - room;
+    const isScanDue = this.#overflows * CHECKS_PER_REJECTION >= this.waiting;
+    if (!isScanDue) return room;
+    this.#overflows = 0;
+    for (const entry of this.#waiting) {
+      const queued = entry.indices.length;
+      entry.indices = keepWanted(entry.report, entry.indices);
+      this.#count(entry.report, entry.indices.length - queued);
+    }
+    this.#removeEmpty();
+    return this.#roomFor(report);
+  }
+
+  #roomFor({ owner, workerId, claims }: Report): number {
+    const { individualMax } = this.#options;
+    let room = Math.min(claims.length, this.#limitOf(workerId) - this.#waitingOf.count(workerId));
+    // Skip the limit for workers without credit while no worker has credit, as is the case under a new leader.
+    const isUnproven = this.#credits.size > 0 && this.#creditOf(workerId) === 0;
+    if (isUnproven && this.waiting + room > individualMax) {
+      const individual = this.#waiting.filter((entry) => this.#isIndividual(entry));
+      room = Math.min(room, individualMax - individual.reduce((sum, { indices }) => sum + indices.length, 0));
+    }
+    while (room > 0 && !this.#places.hasRoom(owner, room)) room -= 1;
+    return Math.max(0, room);
+  }
+
+  #limitOf(workerId: string): number {
+    return Math.min(this.#workerMax, Math.max(this.#options.newWorkerMax, this.#creditOf(workerId)));
+  }
+
+  #overloadError(workerId: string): ZkraftError {
+    const ofWorker = this.#waitingOf.count(workerId);
+    const waiting =
+      ofWorker >= this.#limitOf(workerId) ? `${ofWorker} proofs from this worker` : `${this.waiting} proofs`;
     return new ZkraftError('overloaded', `verification queue limit reached (${waiting} waiting)`, {
       remedy: 'retry later',
     });
   }
 
-  #count({ owner, workerId }: QueuedProof, change: number): void {
+  #count({ owner, workerId }: Report, change: number): void {
     this.#waitingOf.add(workerId, change);
     this.#places.count(owner, change);
   }
 
-  #dropUnwanted(): void {
-    this.#overflows = 0;
-    this.#take(this.#waiting.filter((entry) => !entry.isWanted()));
+  #removeEmpty(): void {
+    this.#waiting = this.#waiting.filter(({ indices }) => indices.length > 0);
   }
 
-  /**
-   * Removes `entries` from the queue and returns those whose result is still needed. Resolves the others with
-   * undefined.
-   */
-  #take(entries: readonly Entry[]): readonly Entry[] {
-    const taken = new Set(entries);
-    this.#waiting = this.#waiting.filter((entry) => !taken.has(entry));
-    const wanted: Entry[] = [];
-    for (const entry of entries) {
-      this.#count(entry, -1);
-      if (entry.isWanted()) wanted.push(entry);
-      else entry.resolve(undefined);
+  /** Removes proofs from the queue, and returns those whose result is still needed. */
+  #take(parts: readonly Part[]): readonly Entry[] {
+    const taken: Entry[] = [];
+    for (const { entry, count } of parts) {
+      const { report, individual } = entry;
+      const indices = keepWanted(report, entry.indices.slice(0, count));
+      entry.indices = entry.indices.slice(count);
+      this.#count(report, -count);
+      if (indices.length > 0) taken.push({ report, indices, individual });
     }
-    return wanted;
+    this.#removeEmpty();
+    return taken;
   }
 
   #dispatch(): void {
@@ -227,28 +270,28 @@ export class VerificationQueue {
    * Returns the proofs to dispatch now, or the milliseconds to wait for a batch to fill. Returns undefined if a running
    * verification must finish first.
    */
-  #next(): readonly Entry[] | number | undefined {
+  #next(): readonly Part[] | number | undefined {
     const waiting = this.#inTurns();
-    const individual = this.#individualIsRunning ? undefined : waiting.find((entry) => this.#isIndividual(entry));
-    if (individual !== undefined && !this.#individualWasLast) return [individual];
+    const entry = this.#individualIsRunning ? undefined : waiting.find((other) => this.#isIndividual(other));
+    const individual = entry && [{ entry, count: 1 }];
+    if (individual !== undefined && !this.#individualWasLast) return individual;
     const batch = this.#batch(waiting);
-    if (batch.length === 0) return individual && [individual];
+    if (batch.length === 0) return individual;
+    // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
+    // delayed by that verification, which may be slow.
+    if (individual !== undefined || sizeOf(batch) === BATCH_SLICE) return batch;
     // Wait no longer than the oldest proof may, even if another owner goes first.
     const isInArrivalOrder = waiting === this.#waiting;
     const [oldest] = isInArrivalOrder ? batch : this.#batch(this.#waiting);
-    const leftMs = (oldest as Entry).dueMs - performance.now();
-    // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
-    // delayed by that verification, which may be slow.
-    if (individual !== undefined) return batch;
-    const isFull = batch.length === BATCH_SLICE;
-    return isFull || leftMs <= 0 ? batch : leftMs;
+    const leftMs = (oldest as Part).entry.report.dueMs - performance.now();
+    return leftMs <= 0 ? batch : leftMs;
   }
 
-  /** Returns the waiting proofs in the order of their owners' charges, and otherwise of their arrival. */
+  /** Returns the waiting entries in the order of their owners' charges, and otherwise of their arrival. */
   #inTurns(): readonly Entry[] {
-    const firstOwner = this.#waiting[0]?.owner;
-    if (this.#waiting.every(({ owner }) => owner === firstOwner)) return this.#waiting;
-    return this.#waiting.toSorted((a, b) => this.#chargeOf(a.owner) - this.#chargeOf(b.owner));
+    const firstOwner = this.#waiting[0]?.report.owner;
+    if (this.#waiting.every(({ report }) => report.owner === firstOwner)) return this.#waiting;
+    return this.#waiting.toSorted((a, b) => this.#chargeOf(a.report.owner) - this.#chargeOf(b.report.owner));
   }
 
   #chargeOf(owner: string): number {
@@ -256,7 +299,7 @@ export class VerificationQueue {
   }
 
   /** Measures all charges from that of the owner whose turn it is, so that an idle owner saves up no time. */
-  #beginTurn({ owner: served }: Entry): void {
+  #beginTurn({ owner: served }: Report): void {
     const servedMs = this.#chargeOf(served);
     for (const [owner, ms] of this.#chargedMs) {
       if (ms > servedMs) this.#chargedMs.set(owner, ms - servedMs);
@@ -269,25 +312,28 @@ export class VerificationQueue {
   }
 
   #isIndividual(entry: Entry): boolean {
-    return entry.individual || this.#creditOf(entry.workerId) === 0;
+    return entry.individual || this.#creditOf(entry.report.workerId) === 0;
   }
 
   /**
    * Selects the next batch: the first proofs that share a verification key. The number of a worker's proofs in all
    * running batches must not exceed that worker's credit (its count of consecutive valid proofs).
    */
-  #batch(waiting: readonly Entry[]): readonly Entry[] {
-    const batch: Entry[] = [];
-    const room = new Map<string, number>();
+  #batch(waiting: readonly Entry[]): readonly Part[] {
+    const batch: Part[] = [];
+    const chosen = new Tally();
+    let room = BATCH_SLICE;
     for (const entry of waiting) {
-      if (batch.length === BATCH_SLICE) break;
-      const hasSameKey = batch[0] === undefined || entry.circuitDigest === batch[0].circuitDigest;
-      if (this.#isIndividual(entry) || !hasSameKey) continue;
-      const { workerId } = entry;
-      const left = room.get(workerId) ?? this.#creditOf(workerId) - this.#inFlight.count(workerId);
-      if (left <= 0) continue;
-      room.set(workerId, left - 1);
-      batch.push(entry);
+      if (room === 0) break;
+      const { workerId, circuitDigest } = entry.report;
+      const hasSameKey = batch[0] === undefined || circuitDigest === batch[0].entry.report.circuitDigest;
+      if (!hasSameKey || this.#isIndividual(entry)) continue;
+      const unusedCredit = this.#creditOf(workerId) - this.#inFlight.count(workerId) - chosen.count(workerId);
+      const count = Math.min(room, unusedCredit, entry.indices.length);
+      if (count <= 0) continue;
+      chosen.add(workerId, count);
+      room -= count;
+      batch.push({ entry, count });
     }
     return batch;
   }
@@ -296,26 +342,30 @@ export class VerificationQueue {
     const [first] = batch as readonly [Entry];
     const individual = this.#isIndividual(first);
     const startedMs = performance.now();
-    this.#beginTurn(first);
+    const claims: PackedClaim[] = [];
+    this.#beginTurn(first.report);
     this.#running += 1;
     this.#individualWasLast = individual;
     if (individual) this.#individualIsRunning = true;
-    for (const { workerId } of batch) this.#inFlight.add(workerId, 1);
+    for (const { report, indices } of batch) {
+      this.#inFlight.add(report.workerId, indices.length);
+      for (const index of indices) claims.push(report.claims[index] as PackedClaim);
+    }
     try {
       const { verifier, timeoutMs, onBatch } = this.#options;
-      onBatch?.(batch.length);
-      const claims = batch.map(({ claim }) => claim);
+      onBatch?.(claims.length);
       // `PooledProver.verifyPacked` in src/prover/prover.ts passes the batch to a thread.
-      const bad = await verifier.verifyPacked(first.verificationKey, claims, AbortSignal.timeout(timeoutMs));
-      this.#settle(batch, bad);
+      const bad = await verifier.verifyPacked(first.report.verificationKey, claims, AbortSignal.timeout(timeoutMs));
+      this.#settleBatch(batch, bad, claims.length === 1);
     } catch (error) {
-      if (batch.length === 1) first.reject(error);
+      if (claims.length === 1) settle(first.report, first.indices, { kind: 'failed', error });
       else this.#retryIndividually(batch);
     } finally {
-      const proofMs = (performance.now() - startedMs) / batch.length;
-      for (const { owner, workerId } of batch) {
-        this.#inFlight.add(workerId, -1);
-        this.#chargedMs.set(owner, this.#chargeOf(owner) + proofMs);
+      const proofMs = (performance.now() - startedMs) / claims.length;
+      for (const { report, indices } of batch) {
+        const { owner, workerId } = report;
+        this.#inFlight.add(workerId, -indices.length);
+        this.#chargedMs.set(owner, this.#chargeOf(owner) + proofMs * indices.length);
       }
       this.#running -= 1;
       if (individual) this.#individualIsRunning = false;
@@ -323,53 +373,67 @@ export class VerificationQueue {
     }
   }
 
-  #settle(batch: readonly Entry[], bad: readonly BadProof[]): void {
+  #settleBatch(batch: readonly Entry[], bad: readonly BadProof[], isAlone: boolean): void {
     const badAt = new Map(bad.map((item) => [item.index, item]));
-    const unconfirmed: Entry[] = [];
+    const rejected: [Report, number, BadProof][] = [];
+    let position = 0;
     // Process valid proofs first. A valid proof adds to its worker's credit and an invalid proof resets the credit, so
     // a worker with both valid and invalid proofs in this batch ends with zero credit.
-    for (const [i, entry] of batch.entries()) {
-      if (badAt.has(i)) continue;
-      this.#addCredit(entry.workerId);
-      entry.resolve({ valid: true });
+    for (const { report, indices } of batch) {
+      const valid: number[] = [];
+      for (const index of indices) {
+        const item = badAt.get(position);
+        position += 1;
+        if (item === undefined) valid.push(index);
+        else rejected.push([report, index, item]);
+      }
+      if (valid.length === 0) continue;
+      this.#credits.set(report.workerId, this.#creditOf(report.workerId) + valid.length);
+      settle(report, valid, { kind: 'valid' });
     }
-    for (const { index, error, confirmed } of badAt.values()) {
-      const entry = batch[index] as Entry;
+    const unconfirmed: Omit<Entry, 'individual'>[] = [];
+    for (const [report, index, { error, confirmed }] of rejected) {
       if (error !== undefined && error.code !== 'proof_malformed') {
         // Report an internal error without penalizing the worker. The verifier rejected the public signals or the key,
         // which the coordinator supplied.
-        entry.reject(
-          new ZkraftError('internal', `the verifier rejected the task's public signals or key: ${error.message}`, {
-            cause: error,
-          }),
-        );
+        const message = `the verifier rejected the task's public signals or key: ${error.message}`;
+        settle(report, [index], { kind: 'failed', error: new ZkraftError('internal', message, { cause: error }) });
         continue;
       }
       // Reset the worker's credit by deleting its record. A record with value 0 would occupy the cache and could evict
       // the record of an honest worker.
-      this.#credits.delete(entry.workerId);
-      if (!confirmed && batch.length > 1) unconfirmed.push(entry);
-      else entry.resolve({ valid: false, ...(error ? { error } : {}) });
+      this.#credits.delete(report.workerId);
+      if (confirmed || isAlone) settle(report, [index], { kind: 'invalid', error });
+      else unconfirmed.push({ report, indices: [index] });
     }
-    this.#retryIndividually(unconfirmed);
+    if (unconfirmed.length > 0) this.#retryIndividually(unconfirmed);
   }
 
   /**
    * Requeues proofs for individual verification. The proofs go to the front of the queue, because they have already
    * waited once.
    */
-  #retryIndividually(entries: readonly Entry[]): void {
-    for (const entry of entries) {
-      entry.individual = true;
-      this.#count(entry, 1);
-    }
-    this.#waiting = [...entries, ...this.#waiting];
+  #retryIndividually(entries: readonly Omit<Entry, 'individual'>[]): void {
+    for (const { report, indices } of entries) this.#count(report, indices.length);
+    const retries = entries.map(({ report, indices }) => ({ report, indices, individual: true }));
+    this.#waiting = [...retries, ...this.#waiting];
   }
+}
 
-  #addCredit(workerId: string): void {
-    const credit = Math.min(BATCH_SLICE, this.#creditOf(workerId) + 1);
-    this.#credits.set(workerId, credit);
+function settle(report: Report, indices: readonly number[], result: VerificationResult): void {
+  for (const index of indices) report.onResult(index, result);
+  report.unsettled -= indices.length;
+  if (report.unsettled === 0) report.resolve();
+}
+
+/** Returns the proofs whose result is still needed, and settles the others. */
+function keepWanted(report: Report, indices: readonly number[]): number[] {
+  const wanted: number[] = [];
+  for (const index of indices) {
+    if (report.isWanted(index)) wanted.push(index);
+    else settle(report, [index], { kind: 'unwanted' });
   }
+  return wanted;
 }
 
 /** A count of proofs per worker. */

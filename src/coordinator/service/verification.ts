@@ -8,13 +8,13 @@
  * leases. A queued proof is skipped if its lease ends. Quarantine ends all leases of a worker, so that worker's queued
  * proofs are never verified.
  */
-import { ELEMENT_BYTES, fromBytesBE, R } from '../../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, invariant, R } from '../../common/index.ts';
 import type { PackedClaim, Prover } from '../../prover/types.ts';
 import { kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { TaskSpec } from '../state/index.ts';
-import { VerificationQueue } from './verification-queue.ts';
+import { VerificationQueue, type VerificationResult } from './verification-queue.ts';
 
 export interface ProofValidatorOptions {
   readonly verifier: Pick<Prover, 'verifyPacked' | 'threads'>;
@@ -22,32 +22,37 @@ export interface ProofValidatorOptions {
   readonly metrics: CoordinatorMetrics;
 }
 
-/** A proof as submitted by a worker. */
+/** A proof as submitted by a worker, with the task that it claims to prove. */
 export interface SubmittedProof {
-  readonly workerId: string;
-  /** Whether further proofs follow in the same report. */
-  readonly expectsMore?: boolean;
+  readonly spec: TaskSpec;
   readonly proof: Uint8Array;
   /** Public signals, 32 bytes each, in the circuit's order. */
   readonly signals: readonly Uint8Array[];
-  /**
-   * Returns whether the result is still needed. If not, verification is skipped. Without this callback, verification is
-   * never skipped.
-   */
-  readonly isWanted?: () => boolean;
 }
 
-/**
- * The outcome of validating a proof. For a coordinator-side failure, such as a missing verification key, `validate`
- * rejects instead of returning a verdict.
- */
+/** Proofs of one assignment, which therefore have one owner and one circuit. */
+export interface SubmittedReport<Proof extends SubmittedProof> {
+  readonly workerId: string;
+  readonly proofs: readonly Proof[];
+  /** Returns whether a proof's verdict is still needed. If not, its verification is skipped. */
+  readonly isWanted: (proof: Proof) => boolean;
+  /** Receives each proof's verdict as soon as it is known. Must not throw. */
+  readonly onVerdict: (proof: Proof, verdict: ProofVerdict) => void;
+}
+
+/** `failed` is a coordinator-side failure, such as a full queue, and says nothing about the proof. */
 export type ProofVerdict =
-  | { readonly ok: true; readonly claim: PackedClaim }
-  | { readonly ok: false; readonly reason: string };
+  | { readonly kind: 'valid'; readonly claim: PackedClaim }
+  | { readonly kind: 'invalid'; readonly reason: string }
+  | { readonly kind: 'unwanted' }
+  | { readonly kind: 'failed'; readonly error: unknown };
 
 const PROOF_BYTES = 256;
-/** A queue that is too small wastes CPU time, because workers resend each proof that is rejected with `overloaded`. */
-const QUEUE_LIMITS = { queueMax: 4_096, waitMs: 25, timeoutMs: 30_000 };
+/**
+ * A queue that is too small wastes CPU time, because workers resend each proof that is rejected with `overloaded`. One
+ * owner's share holds the proofs of 1.6 s at 10,000 proofs a second.
+ */
+const QUEUE_LIMITS = { queueMax: 16_384, newWorkerMax: 1_024, individualMax: 2_048, waitMs: 25, timeoutMs: 30_000 };
 
 export class ProofValidator {
   readonly #options: ProofValidatorOptions;
@@ -70,44 +75,84 @@ export class ProofValidator {
   }
 
   /**
-   * Validates a proof against its task. If `isWanted` returns false, skips verification and resolves with undefined.
+   * Validates proofs against their tasks, and resolves when each has had its verdict. Rejects without a verdict if the
+   * verification key is unavailable.
    */
-  async validate(
-    task: TaskSpec,
-    { workerId, proof, signals, expectsMore, isWanted = () => true }: SubmittedProof,
-  ): Promise<ProofVerdict | undefined> {
+  async validate<Proof extends SubmittedProof>(report: SubmittedReport<Proof>): Promise<void> {
+    const { catalog, metrics } = this.#options;
+    const { workerId, proofs, isWanted, onVerdict } = report;
+    if (proofs[0] === undefined) return;
     const startedMs = performance.now();
-    const { owner, circuitDigest, payload } = task;
-    const { verificationKey, publicSignals: names } = await this.#options.catalog.verifying(circuitDigest);
-    if (proof.length !== PROOF_BYTES)
-      return { ok: false, reason: `the proof has ${proof.length} bytes, expected ${PROOF_BYTES}` };
-    if (signals.length !== names.length) {
-      return { ok: false, reason: `received ${signals.length} public signals, expected ${names.length}` };
+    const { owner, circuitDigest } = proofs[0].spec;
+    const circuit = await catalog.verifying(circuitDigest);
+    const queued: Proof[] = [];
+    const claims: PackedClaim[] = [];
+    for (const proof of proofs) {
+      const rejection = check(proof, circuitDigest, circuit.publicSignals);
+      if (rejection !== undefined) {
+        onVerdict(proof, rejection);
+        continue;
+      }
+      queued.push(proof);
+      claims.push({ proof: base64Of([proof.proof]), publicSignals: base64Of(proof.signals) });
     }
-    // A signal of the wrong length is read as the modulus, which the next check rejects.
-    const values = signals.map((signal) => (signal.length === ELEMENT_BYTES ? fromBytesBE(signal) : R));
-    const invalid = values.findIndex((value) => value >= R);
-    if (invalid !== -1) return { ok: false, reason: `public signal ${invalid} is not a canonical field element` };
-    if (!kindOf(payload).matchesSignals(payload, values, names)) {
-      return { ok: false, reason: 'a public signal does not match the task' };
-    }
-    const claim = {
-      proof: Buffer.from(proof).toString('base64'),
-      publicSignals: Buffer.concat(signals).toString('base64'),
-    };
-    const result = await this.#queue.verify({
+    let verified = 0;
+    await this.#queue.verify({
       owner,
       circuitDigest,
-      verificationKey,
+      verificationKey: circuit.verificationKey,
       workerId,
-      claim,
-      expectsMore,
-      isWanted,
+      claims,
+      isWanted: (index) => isWanted(queued[index] as Proof),
+      onResult: (index, result) => {
+        if (result.kind === 'valid' || result.kind === 'invalid') verified += 1;
+        onVerdict(queued[index] as Proof, verdictOf(result, claims[index] as PackedClaim));
+      },
     });
-    if (result === undefined) return undefined;
-    this.#options.metrics.time('coordinator_verify_seconds', performance.now() - startedMs);
-    return result.valid
-      ? { ok: true, claim }
-      : { ok: false, reason: result.error?.message ?? 'the proof does not verify' };
+    metrics.timeEach('coordinator_verify_seconds', performance.now() - startedMs, verified);
   }
+}
+
+/** Returns the verdict on a proof that need not be verified, because its form or its public signals are wrong. */
+function check(
+  { spec, proof, signals }: SubmittedProof,
+  circuitDigest: string,
+  names: readonly string[],
+): ProofVerdict | undefined {
+  if (proof.length !== PROOF_BYTES) return invalid(`the proof has ${proof.length} bytes, expected ${PROOF_BYTES}`);
+  if (signals.length !== names.length)
+    return invalid(`received ${signals.length} public signals, expected ${names.length}`);
+  // A signal of the wrong length is read as the modulus, which the next check rejects.
+  const values = signals.map((signal) => (signal.length === ELEMENT_BYTES ? fromBytesBE(signal) : R));
+  const position = values.findIndex((value) => value >= R);
+  if (position !== -1) return invalid(`public signal ${position} is not a canonical field element`);
+  const { payload } = spec;
+  try {
+    invariant(spec.circuitDigest === circuitDigest, 'the proofs of a report must have one circuit');
+    if (!kindOf(payload).matchesSignals(payload, values, names))
+      return invalid('a public signal does not match the task');
+  } catch (error) {
+    return { kind: 'failed', error };
+  }
+  return undefined;
+}
+
+const invalid = (reason: string): ProofVerdict => ({ kind: 'invalid', reason });
+
+function verdictOf(result: VerificationResult, claim: PackedClaim): ProofVerdict {
+  if (result.kind === 'valid') return { kind: 'valid', claim };
+  return result.kind === 'invalid' ? invalid(result.error?.message ?? 'the proof does not verify') : result;
+}
+
+/** Holds a proof or a few signals while they are encoded, because allocating a buffer costs more than the encoding. */
+const scratch = Buffer.alloc(1_024);
+
+function base64Of(parts: readonly Uint8Array[]): string {
+  let length = 0;
+  for (const part of parts) {
+    if (length + part.length > scratch.length) return Buffer.concat(parts).toString('base64');
+    scratch.set(part, length);
+    length += part.length;
+  }
+  return scratch.toString('base64', 0, length);
 }

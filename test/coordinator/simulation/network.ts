@@ -17,6 +17,7 @@ import {
   certificateName,
   createWorkerService,
   type LeaderContext,
+  type ProofValidator,
   Reports,
   TaskStreams,
 } from '../../../src/coordinator/service/index.ts';
@@ -104,10 +105,10 @@ class SimulatedValidator {
 
   readonly waitingOf = () => this.waiting;
 
-  async validate() {
-    this.#freeAtMs = Math.max(this.#freeAtMs, this.#clock.nowMs) + this.proofMs;
+  async validate({ proofs, onVerdict }: Parameters<ProofValidator['validate']>[0]): Promise<void> {
+    this.#freeAtMs = Math.max(this.#freeAtMs, this.#clock.nowMs) + proofs.length * this.proofMs;
     await this.#clock.sleep(this.#freeAtMs - this.#clock.nowMs + VERIFY_MS);
-    return { ok: true, claim: { proof: '', publicSignals: '' } };
+    for (const proof of proofs) onVerdict(proof, { kind: 'valid', claim: { proof: '', publicSignals: '' } });
   }
 }
 
@@ -301,7 +302,7 @@ export class Network {
   /** Returns a list to which the state machine's events of the given kinds are added. */
   watchEvents(...kinds: StateEvent['kind'][]): StateEvent[] {
     const seen: StateEvent[] = [];
-    this.#shared.replica.subscribe((event) => kinds.includes(event.kind) && seen.push(event));
+    this.#shared.replica.subscribe((events) => seen.push(...events.filter(({ kind }) => kinds.includes(kind))));
     return seen;
   }
 
