@@ -85,7 +85,7 @@ describe('ProofValidator', () => {
 
   test('ProofValidator checks each proof of a report against its own task, and returns its own bytes', async () => {
     const validator = validatorWith({ threads: 1, verifyPacked: async () => [] });
-    const proofs = [1, 2, 3, 4].map((n) => ({
+    const proofs: SubmittedProof[] = [1, 2, 3, 4].map((n) => ({
       spec: { ...TASK, payload: { kind: 'merkle' as const, root: '7', externalHash: String(n) } },
       proof: new Uint8Array(256).fill(n),
       signals: [toBytesBE(7n), toBytesBE(n === 2 ? 1n : BigInt(n))],
