@@ -5,13 +5,13 @@
  * list, its repetitions are logged at most once a minute.
  */
 
-import type { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Server } from '@grpc/grpc-js';
 import { LRUCache } from 'lru-cache';
 import type { Refusal } from '../node/ports.ts';
 import { describeTlsFailure, tlsFailureIn } from './connection-errors.ts';
+import { http2ServersOf } from './http2.ts';
 
 export const REJECTIONS_MAX = 16;
 const LOG_INTERVAL_MS = 60_000;
@@ -52,14 +52,9 @@ type HandshakeSocket = Pick<TLSSocket, 'authorizationError' | 'remoteAddress'> &
 /**
  * Calls `onFailure` for failed TLS handshakes, which gRPC does not report. Call this function once the server listens.
  * Failures without a recognized TLS cause, such as port scans, are ignored.
- *
- * The function relies on a private field of the gRPC server and returns false if that field is missing. Invalid clients
- * are then still rejected, but `onFailure` is not called.
  */
-export function onTlsHandshakeFailure(server: Server, onFailure: FailureListener): boolean {
-  const { http2Servers } = server as unknown as { readonly http2Servers?: ReadonlyMap<EventEmitter, unknown> };
-  if (!(http2Servers instanceof Map)) return false;
-  for (const http2Server of http2Servers.keys()) {
+export function onTlsHandshakeFailure(server: Server, onFailure: FailureListener): void {
+  for (const http2Server of http2ServersOf(server)) {
     // Node.js caches `remoteAddress` on first access. Read it now to keep the address after the socket is destroyed.
     http2Server.on('connection', (socket: Socket) => void socket.remoteAddress);
     http2Server.on('tlsClientError', (error: Error & { readonly code?: string }, socket: HandshakeSocket) => {
@@ -69,5 +64,4 @@ export function onTlsHandshakeFailure(server: Server, onFailure: FailureListener
       onFailure(from, describeTlsFailure(failure, `the client at ${from}`));
     });
   }
-  return true;
 }

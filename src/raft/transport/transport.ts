@@ -16,6 +16,7 @@ import type { NodeId } from '../types.ts';
 import { ownCertificateProblem } from './connection-errors.ts';
 import { dial, FRAME_OVERHEAD_BYTES, keepaliveOptions } from './dial.ts';
 import { checkName, checkVersion, decodeIdentity, PROTOCOL_VERSION } from './handshake.ts';
+import { setReceiveWindow } from './http2.ts';
 import { IncomingStreams } from './incoming.ts';
 import { Link, type LinkTarget } from './link.ts';
 import type { TransportObserver } from './options.ts';
@@ -50,6 +51,12 @@ export interface GrpcTransportOptions {
 const CLOSE_GRACE_MS = 200;
 /** Maximum concurrent streams per incoming connection. */
 const STREAMS_MAX = 64;
+/**
+ * The HTTP/2 flow control window. A sender writes at most one window in each iteration of its event loop, and a
+ * follower hears nothing until a whole frame has arrived. With the default of 64 KiB, a full frame would take a busy
+ * leader longer than the election timeout. The receiver reopens the window when half is used, so it holds two frames.
+ */
+const WINDOW_BYTES = 2 * TRANSPORT_LIMITS.frameBytes;
 
 /**
  * Returns a transport factory for `openRaftNode`. The factory rejects with `port_in_use` if the Raft port is taken, or
@@ -102,6 +109,7 @@ class GrpcTransport implements NodeTransport {
       ],
     });
     this.#listener = new ConnectionListener(this.#server, serverCredentials(security), connections);
+    setReceiveWindow(this.#server, WINDOW_BYTES);
     this.#server.addService(raftPeer.RaftPeerServiceService, this.#incoming.service);
     options.addServices?.(this.#server);
     if (security.mode === 'insecure') {

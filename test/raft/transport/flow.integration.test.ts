@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtempSync, readdirSync } from 'node:fs';
+import { connect } from 'node:http2';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
 import { FileSnapshotDirectory, SnapshotStore } from '../../../src/raft/storage/index.ts';
+import { TRANSPORT_LIMITS } from '../../../src/raft/transport/options.ts';
 import type { SnapshotMetadata } from '../../../src/raft/types.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import {
@@ -46,6 +49,17 @@ const stateOf = async (peer: Peer): Promise<number> => {
   for await (const chunk of peer.store?.read(metadata) ?? []) bytes += chunk.length;
   return bytes;
 };
+
+it("the Raft port's flow control lets a busy peer send a full frame without waiting for a window update", async (t) => {
+  const a = await Peer.start(t, { name: 'a', nodeId: 1, security: { mode: 'insecure' } });
+  const session = connect(`http://${a.address}`);
+  t.after(() => session.destroy());
+  await once(session, 'remoteSettings');
+  // The response to a ping follows all that the server sends when it accepts a connection.
+  await new Promise((resolve) => session.ping(resolve));
+  const windows = [session.remoteSettings.initialWindowSize, session.state.remoteWindowSize];
+  for (const bytes of windows) assert.ok((bytes ?? 0) > TRANSPORT_LIMITS.frameBytes, `a window has ${bytes} bytes`);
+});
 
 describe('backpressure from a peer that does not read', () => {
   it('when a peer stops reading, the sender limits its memory use by dropping messages, and reports the drops', async (t) => {
