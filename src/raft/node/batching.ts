@@ -4,8 +4,8 @@ import type { RawNode } from '../core/index.ts';
 import type { Runtime } from './ports.ts';
 
 /**
- * Maximum delay of a deferrable proposal. Such proposals record events for which this delay is negligible, such as a
- * worker starting a task.
+ * Maximum delay of a proposal. Deferrable proposals record events for which this delay is negligible, such as a worker
+ * starting a task. Other proposals wait so long only if commits take as long.
  */
 const DEFER_MS = 20;
 
@@ -17,6 +17,7 @@ export class ProposalBatcher {
   readonly #runtime: Pick<Runtime, 'after'>;
   readonly #requestFlush: () => void;
   #isFlushPending = false;
+  #awaitsApply = false;
   #cancelTimer: (() => void) | undefined;
 
   /** `requestFlush` must schedule a driver iteration that passes all queued proposals and reads to the core. */
@@ -29,6 +30,7 @@ export class ProposalBatcher {
   flushNow(): void {
     if (this.#isFlushPending) return;
     this.#isFlushPending = true;
+    this.#awaitsApply = false;
     this.stop();
     this.#requestFlush();
   }
@@ -36,6 +38,21 @@ export class ProposalBatcher {
   /** Flushes after 20 ms, unless another flush happens first. */
   flushSoon(): void {
     if (!this.#isFlushPending) this.#cancelTimer ??= this.#runtime.after(DEFER_MS, () => this.flushNow());
+  }
+
+  /**
+   * Flushes once the earlier proposals have been applied, or after 20 ms. Most of the cost of a commit is for its
+   * messages and writes, whatever they hold, so a busy leader collects the next batch while it commits one.
+   */
+  flushAfterApply(): void {
+    if (this.#isFlushPending) return;
+    this.#awaitsApply = true;
+    this.flushSoon();
+  }
+
+  /** Reports that all flushed proposals have been applied. */
+  applied(): void {
+    if (this.#awaitsApply) this.flushNow();
   }
 
   /** Clears the pending flush request. The driver calls this just before it flushes. */
@@ -71,13 +88,16 @@ export class CommitNotifier {
   }
 
   /**
-   * Starts the `commitTimeoutMs` timer if the leader has a new commit index that it has not sent to its followers. The
-   * driver calls this in every iteration.
+   * Starts the `commitTimeoutMs` timer if the leader has a new commit index that it has not sent to its followers, and
+   * cancels it once an append or a heartbeat has carried the index. The driver calls this in every iteration.
    */
   poll(core: Pick<RawNode, 'holdsCommit'>): void {
     const { runtime, commitTimeoutMs, enqueue } = this.#options;
-    if (commitTimeoutMs === 0 || this.#cancelTimer !== undefined || !core.holdsCommit) return;
-    this.#cancelTimer = runtime.after(commitTimeoutMs, () => {
+    if (commitTimeoutMs === 0 || !core.holdsCommit) {
+      this.stop();
+      return;
+    }
+    this.#cancelTimer ??= runtime.after(commitTimeoutMs, () => {
       this.#cancelTimer = undefined;
       enqueue((inner) => inner.broadcastCommit());
     });
@@ -85,5 +105,6 @@ export class CommitNotifier {
 
   stop(): void {
     this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
   }
 }

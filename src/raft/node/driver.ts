@@ -264,6 +264,7 @@ export class Driver<Result> implements PeerEvents {
       };
       this.#proposals.enqueue({ data, resolve: done, reject });
       if (deferrable) this.#batcher.flushSoon();
+      else if (this.#proposals.hasAppended) this.#batcher.flushAfterApply();
       else this.#batcher.flushNow();
     });
   }
@@ -469,6 +470,7 @@ export class Driver<Result> implements PeerEvents {
     if (count > 0) observer.applied?.(runtime.now() - startMs, count);
     this.#reads.applied(state.appliedIndex);
     this.#waiters.applied(state.appliedIndex);
+    if (!this.#proposals.hasAppended) this.#batcher.applied();
     this.#snapshots.poll();
   }
 

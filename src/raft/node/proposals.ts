@@ -53,6 +53,11 @@ export class ProposalTable<Result> {
     return this.#count;
   }
 
+  /** True if a proposal is in the log and has not been applied yet. */
+  get hasAppended(): boolean {
+    return this.#appended.size > 0;
+  }
+
   /** Returns an error if a proposal of `lengthBytes` bytes would exceed a limit, and `undefined` otherwise. */
   limitError(lengthBytes: number): ZkraftError | undefined {
     const { countMax, bytesMax, commandBytesMax } = this.#limits;

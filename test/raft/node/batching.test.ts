@@ -105,6 +105,29 @@ describe('append batching', () => {
     assert.equal(Math.max(...sizes), 5);
   });
 
+  it('proposals that arrive during a commit share the next message, which waits for that commit or for 20 ms', async () => {
+    const [a, b] = await fixture.cluster(['a', 'b'], { ...SLOW, commitTimeoutMs: 60_000 });
+    assert.ok(a && b);
+    const appends = await record();
+    const sizes = (): number[] => appends.map(({ entries }) => entries.length);
+    const proposeFour = async (): Promise<void> => {
+      for (let i = 0; i < 4; i += 1) {
+        a.node.propose(text(`${i}`)).catch(() => {});
+        await pause(0.11);
+      }
+      await pause(5);
+    };
+    await proposeFour();
+    assert.deepEqual(sizes(), [1, 3]);
+    assert.equal(appliedTexts(a).length, 4);
+    const { filter } = fixture.network;
+    fixture.network.filter = (message, ...way) => filter(message, ...way) && message.type !== 'append-response';
+    await proposeFour();
+    assert.deepEqual(sizes(), [1, 3, 1]);
+    await pause(20);
+    assert.deepEqual(sizes(), [1, 3, 1, 3]);
+  });
+
   it('the leader sends the commit index with the next entries instead of in a separate message', async () => {
     const [a, b] = await fixture.cluster(['a', 'b'], { ...SLOW, commitTimeoutMs: 60_000 });
     assert.ok(a && b);
@@ -118,6 +141,19 @@ describe('append batching', () => {
     );
     await eventually(() => appliedTexts(b).includes('18'));
     assert.ok(!appliedTexts(b).includes('19'), 'the last commit is still withheld');
+  });
+
+  it('the leader sends no empty append while proposals follow each other within commitTimeoutMs', async () => {
+    const [a, b] = await fixture.cluster(['a', 'b'], { ...SLOW, commitTimeoutMs: 30 });
+    assert.ok(a && b);
+    const appends = await record();
+    const { filter } = fixture.network;
+    fixture.network.filter = (message, ...way) => filter(message, ...way) && message.type !== 'heartbeat';
+    for (let i = 0; i < 10; i += 1) await Promise.all([a.node.propose(text(`${i}`)), pause(20)]);
+    assert.deepEqual(
+      appends.map(({ entries }) => entries.length),
+      new Array(10).fill(1),
+    );
   });
 
   it('with commitTimeoutMs set, the leader sends a new commit index in an empty append if no further entries are proposed', async () => {
