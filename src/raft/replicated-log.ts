@@ -15,8 +15,16 @@ export interface LogEntry {
 export interface StateMachine<Result> {
   /** Applies a committed entry. This method must be deterministic. If it throws, the node stops. */
   apply(entry: LogEntry): Result;
-  snapshot(): Uint8Array;
-  restore(snapshot: Uint8Array, index: number): void;
+  /**
+   * Returns the current state. The node sends no heartbeats during this call, so a large state should be returned in
+   * pieces that are encoded on demand. The node applies further entries between the pieces, which must not affect them.
+   */
+  snapshot(): Uint8Array | Iterable<Uint8Array>;
+  /**
+   * Replaces the state. A generator can divide long work into steps. Between them, the node handles messages but applies
+   * no entries, and the old state must remain until the last step.
+   */
+  restore(snapshot: Uint8Array, index: number): void | Iterable<void>;
 }
 
 /** A node's role, spelled as in `/health` and the CLI. */

@@ -88,7 +88,7 @@ export class ClusterFixture {
 
   /** Returns a snapshot of a node's current state, as JSON. */
   latestState(name: string): string {
-    return Buffer.from(this.#machines.get(name)?.snapshot() ?? []).toString();
+    return bytesOf(this.#machines.get(name)?.snapshot() ?? []).toString();
   }
 
   /** Discards the recorded state hashes, because a recovered cluster reuses log indices. */
@@ -256,10 +256,7 @@ export class ClusterFixture {
           return result;
         },
         snapshot: () => machine.snapshot(),
-        restore: (snapshot, index) => {
-          machine.restore(snapshot, index);
-          this.#compare(name, index, machine);
-        },
+        restore: (snapshot, index) => this.#restore(name, machine, snapshot, index),
       });
     return new Proxy(node, {
       get: (target, key) => {
@@ -270,9 +267,14 @@ export class ClusterFixture {
     });
   }
 
+  *#restore(name: string, machine: StateMachine<Result>, snapshot: Uint8Array, index: number): Generator<void> {
+    yield* machine.restore(snapshot, index) ?? [];
+    this.#compare(name, index, machine);
+  }
+
   #compare(name: string, index: number, machine: StateMachine<Result>): void {
     this.#machines.set(name, machine);
-    const hash = sha256Hex(machine.snapshot());
+    const hash = sha256Hex(bytesOf(machine.snapshot()));
     const known = this.#hashes.get(index);
     if (known === undefined && this.#hashes.size < INDEXES_MAX) this.#hashes.set(index, hash);
     if (known !== undefined && known !== hash) this.differences.push(`${name} differs at ${index}`);
@@ -310,3 +312,7 @@ export const clusterTestWith =
       }
     });
   };
+
+function bytesOf(snapshot: Uint8Array | Iterable<Uint8Array>): Buffer {
+  return Buffer.concat(snapshot instanceof Uint8Array ? [snapshot] : [...snapshot]);
+}

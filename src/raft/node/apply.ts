@@ -17,7 +17,8 @@ interface EntriesWork {
 
 interface RestoreWork {
   readonly kind: 'restore';
-  readonly restore: () => void;
+  readonly steps: Iterator<void>;
+  readonly restored: () => void;
 }
 
 export interface SliceLimits {
@@ -27,8 +28,8 @@ export interface SliceLimits {
 
 /** Limits the entries that one iteration of the driver applies, so that a backlog cannot delay heartbeats. */
 const SLICE_LIMITS: SliceLimits = { entriesMax: 2_048, durationMsMax: 5 };
-/** Number of entries applied between checks of the time limit, to reduce the cost of reading the clock. */
-const ENTRIES_PER_CLOCK_READ = 16;
+/** Number of entries that a slice may apply whatever the time, so that a node that is short of CPU still keeps up. */
+const SLICE_ENTRIES_MIN = 16;
 
 export class ApplyQueue {
   readonly #now: () => number;
@@ -48,8 +49,8 @@ export class ApplyQueue {
     this.#queue.push({ kind: 'entries', entries, responses, next: 0 });
   }
 
-  pushRestore(restore: () => void): void {
-    this.#queue.push({ kind: 'restore', restore });
+  pushRestore(steps: Iterator<void>, restored: () => void): void {
+    this.#queue.push({ kind: 'restore', steps, restored });
   }
 
   /**
@@ -60,12 +61,12 @@ export class ApplyQueue {
   run(apply: (entry: Entry) => void, finished: (response: StorageApplyResponse) => void): number {
     const startMs = this.#now();
     let count = 0;
-    const isSliceFull = (): boolean =>
-      count >= this.#limits.entriesMax ||
-      (count % ENTRIES_PER_CLOCK_READ === 0 && count > 0 && this.#now() - startMs >= this.#limits.durationMsMax);
+    const isTimeUp = (): boolean => this.#now() - startMs >= this.#limits.durationMsMax;
+    const isSliceFull = (): boolean => count >= this.#limits.entriesMax || (count >= SLICE_ENTRIES_MIN && isTimeUp());
     for (let work = this.#queue[0]; work !== undefined; work = this.#queue[0]) {
       if (work.kind === 'restore') {
-        work.restore();
+        while (work.steps.next().done !== true) if (isTimeUp()) return count;
+        work.restored();
       } else {
         for (; work.next < work.entries.length; work.next += 1) {
           if (isSliceFull()) return count;

@@ -7,7 +7,7 @@
  */
 
 import type { Logger } from '../../common/index.ts';
-import { type CoreStatus, RawNode, type StorageView } from '../core/index.ts';
+import { RawNode, type StorageView } from '../core/index.ts';
 import { idsOf } from '../membership/members.ts';
 import type { LogStorage } from '../storage/index.ts';
 import type { ConfState, LogIndex, NodeId, Snapshot } from '../types.ts';
@@ -69,11 +69,6 @@ export function createCore<Result>(
       if (logger.isLevelEnabled(mappedLevel)) logger[mappedLevel]({}, text());
     },
   });
-}
-
-/** Returns the indexes of the snapshots that are being sent to peers. */
-export function snapshotsInFlight({ progress }: CoreStatus): readonly number[] {
-  return [...progress.values()].flatMap(({ state, pendingSnapshot }) => (state === 'snapshot' ? pendingSnapshot : []));
 }
 
 interface CoreViewOptions {

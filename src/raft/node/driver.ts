@@ -21,12 +21,13 @@ import {
 } from '../core/index.ts';
 import { encodeMembers, type Member } from '../membership/members.ts';
 import type { Applied } from '../replicated-log.ts';
+import { CatchUps } from '../snapshot/catch-ups.ts';
 import { type SnapshotPolicy, Snapshotter } from '../snapshot/snapshotter.ts';
 import { REPLACE_NODE, type SnapshotStore } from '../storage/index.ts';
 import { NO_NODE, type NodeId, type SnapshotMetadata } from '../types.ts';
 import { AppliedWaiters, ApplyQueue } from './apply.ts';
 import { CommitNotifier, ProposalBatcher } from './batching.ts';
-import { type CoreSettings, createCore, ELECTION_TICKS, READS_MAX, ReadAhead, snapshotsInFlight } from './core-view.ts';
+import { type CoreSettings, createCore, ELECTION_TICKS, READS_MAX, ReadAhead } from './core-view.ts';
 import { notLeader, outcomeUnknown, shuttingDown } from './errors.ts';
 import { DiskHealth, type DiskHealthOptions, LeaderExitDetector, PeerActivity } from './health.ts';
 import type { NodeObserver, PeerEvents, PeerTransport, Runtime } from './ports.ts';
@@ -72,6 +73,7 @@ export class Driver<Result> implements PeerEvents {
   readonly #mailbox = new Mailbox<DriverEvent>(MESSAGES_MAX);
   readonly #writer: StorageWriter;
   readonly #applies: ApplyQueue;
+  readonly #catchUps: CatchUps;
   readonly #snapshots: Snapshotter<Result>;
   readonly #reads = new PendingReads(READS_MAX);
   readonly #proposals: ProposalTable<Result>;
@@ -110,11 +112,16 @@ export class Driver<Result> implements PeerEvents {
       failed: (error) => this.fail(error),
       appended: (durationMs, entries) => observer.appended?.(durationMs, entries),
     });
+    this.#catchUps = new CatchUps({
+      ...options,
+      progress: () => this.#core.status().progress,
+      silentForMs: (id) => this.activity.silentForMs(id, runtime.now()),
+    });
     this.#snapshots = new Snapshotter({
       ...options,
       policy: options.snapshots,
       flushCommit: () => this.#writer.flushCommit(),
-      snapshotsInFlight: () => (this.isLeader ? snapshotsInFlight(this.#core.status()) : []),
+      catchUps: this.#catchUps,
       enqueue: (work) => this.#post({ kind: 'call', work }),
       failed: (error) => this.fail(error),
     });
@@ -433,8 +440,10 @@ export class Driver<Result> implements PeerEvents {
   #dispatch(message: Message): void {
     const isLocal = message.type === 'storage-append-response' || message.type === 'storage-apply-response';
     if (isLocal || message.to === this.#options.id) this.#core.step(message);
-    else if (message.type === 'snapshot') this.#options.transport.sendSnapshot(message);
-    else this.#options.transport.send(message);
+    else if (message.type === 'snapshot') {
+      this.#catchUps.started(message.to);
+      this.#options.transport.sendSnapshot(message);
+    } else this.#options.transport.send(message);
   }
 
   #updateRole(soft: SoftState): void {
@@ -485,8 +494,7 @@ export class Driver<Result> implements PeerEvents {
   #install(metadata: SnapshotMetadata, restored: () => void): void {
     this.#snapshots.load(metadata).then(
       (image) => {
-        this.#applies.pushRestore(() => {
-          this.#options.state.restore(image, metadata);
+        this.#applies.pushRestore(this.#options.state.restore(image, metadata), () => {
           this.#snapshots.installed(metadata);
           this.#membersChanged();
           restored();

@@ -10,7 +10,7 @@ import type { ReplicatedState } from './replicated-state.ts';
 export interface DiskHealthOptions {
   readonly stall: Pick<DiskStallWatch, 'verdict' | 'oldestWaitMs'>;
   /** Checks the free disk space. Without this guard, a full disk causes a failed write, which stops the node. */
-  readonly freeSpace: Pick<FreeSpaceGuard, 'isLow' | 'admit'> | undefined;
+  readonly freeSpace: Pick<FreeSpaceGuard, 'isLow' | 'spareBytes' | 'admit'> | undefined;
   readonly logger: Logger;
 }
 

@@ -6,6 +6,7 @@
  * changes are passed with empty data.
  */
 import { ZkraftError } from '../../common/index.ts';
+import { entryBytes } from '../core/entry-size.ts';
 import { type ConfChange, decodeConfChange } from '../core/index.ts';
 import { Members } from '../membership/members.ts';
 import type { Applied, StateMachine } from '../replicated-log.ts';
@@ -16,12 +17,18 @@ import type { OpenStorage } from './node-storage.ts';
 
 const NO_BYTES = new Uint8Array(0);
 
+function* payloadOf(header: Uint8Array, state: Uint8Array | Iterable<Uint8Array>): Generator<Uint8Array> {
+  yield header;
+  yield* state instanceof Uint8Array ? [state] : state;
+}
+
 export class ReplicatedState<Result> {
   readonly #machine: StateMachine<Result>;
   #members = Members.NONE;
   #confState: ConfState = EMPTY_CONF_STATE;
   #appliedIndex = 0;
   #appliedTerm = 0;
+  #appliedBytes = 0;
 
   constructor(machine: StateMachine<Result>) {
     this.#machine = machine;
@@ -44,6 +51,11 @@ export class ReplicatedState<Result> {
     return this.#appliedTerm;
   }
 
+  /** Total size of the entries that this process has applied. */
+  get appliedBytes(): number {
+    return this.#appliedBytes;
+  }
+
   /**
    * Initialises the state from the newest valid snapshot, or from the log's initial configuration if there is no
    * snapshot. Returns whether a snapshot was restored.
@@ -51,7 +63,7 @@ export class ReplicatedState<Result> {
   async load({ log, store }: OpenStorage, onDamagedSnapshot: (error: unknown) => void): Promise<boolean> {
     const snapshot = await chooseSnapshot(log, store, onDamagedSnapshot);
     if (snapshot === undefined) this.#confState = log.initialState().confState;
-    else this.restore(await readImage(store, snapshot.metadata), snapshot.metadata);
+    else for (const _step of this.restore(await readImage(store, snapshot.metadata), snapshot.metadata));
     return snapshot !== undefined;
   }
 
@@ -69,22 +81,23 @@ export class ReplicatedState<Result> {
     const result = this.#machine.apply({ index, term, data: type === 'normal' ? entry.data : NO_BYTES });
     this.#appliedIndex = index;
     this.#appliedTerm = term;
+    this.#appliedBytes += entryBytes(entry);
     return { index, term, result };
   }
 
-  /**
-   * Returns the snapshot's metadata and payload. The payload is in pieces to avoid copying a large application state.
-   */
-  snapshot(): { readonly metadata: SnapshotMetadata; readonly pieces: readonly Uint8Array[] } {
+  /** Returns the metadata and payload of a snapshot at the applied index. See `StateMachine.snapshot` for the pieces. */
+  snapshot(): { readonly metadata: SnapshotMetadata; readonly pieces: Iterable<Uint8Array> } {
     const metadata = { index: this.#appliedIndex, term: this.#appliedTerm, confState: this.#confState };
     const header = imageHeader(this.#members.encode());
-    return { metadata, pieces: [header, this.#machine.snapshot()] };
+    return { metadata, pieces: payloadOf(header, this.#machine.snapshot()) };
   }
 
-  restore(image: Uint8Array, metadata: SnapshotMetadata): void {
+  /** Restores a snapshot in the steps of `StateMachine.restore`. The last step replaces the state. */
+  *restore(image: Uint8Array, metadata: SnapshotMetadata): Generator<void> {
     const { members, state } = decodeImage(image);
-    this.#members = Members.decode(members);
-    this.#machine.restore(state, metadata.index);
+    const decoded = Members.decode(members);
+    yield* this.#machine.restore(state, metadata.index) ?? [];
+    this.#members = decoded;
     this.#confState = metadata.confState;
     this.#appliedIndex = metadata.index;
     this.#appliedTerm = metadata.term;

@@ -1,15 +1,16 @@
 /**
  * Creates local snapshots and compacts the log.
  *
- * The state is serialized synchronously, while no entry is being applied, and written in the background. For crash
- * safety the order is: sync the file, record it in the log together with the commit index, compact the log, and delete
- * unreferenced files.
+ * The state is captured between two entries, and then encoded and written piece by piece. Each write lets the event loop
+ * run. For crash safety the order is: sync the file, record it in the log together with the commit index, compact the
+ * log, and delete unreferenced files.
  */
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { NodeObserver, Runtime } from '../node/ports.ts';
 import type { ReplicatedState } from '../node/replicated-state.ts';
 import { type LogStorage, SNAPSHOT_CHUNK_BYTES, type SnapshotStore } from '../storage/index.ts';
 import type { SnapshotMetadata } from '../types.ts';
+import type { CatchUps } from './catch-ups.ts';
 import { readImage } from './image.ts';
 
 export interface SnapshotterOptions<Result> {
@@ -21,7 +22,7 @@ export interface SnapshotterOptions<Result> {
   readonly observer: NodeObserver;
   readonly logger: Logger;
   readonly flushCommit: () => Promise<void> | undefined;
-  readonly snapshotsInFlight: () => readonly number[];
+  readonly catchUps: Pick<CatchUps, 'limit'>;
   /** Runs `work` in a driver iteration. */
   readonly enqueue: (work: () => void) => void;
   readonly failed: (error: unknown) => void;
@@ -118,7 +119,7 @@ export class Snapshotter<Result> {
     }
   }
 
-  async #write(metadata: SnapshotMetadata, pieces: readonly Uint8Array[]): Promise<number> {
+  async #write(metadata: SnapshotMetadata, pieces: Iterable<Uint8Array>): Promise<number> {
     const writer = await this.#options.store.create(metadata);
     let bytes = 0;
     for (const piece of pieces) {
@@ -154,12 +155,12 @@ export class Snapshotter<Result> {
   }
 
   async #compact(): Promise<void> {
-    const { log, state, policy, enqueue, snapshotsInFlight } = this.#options;
+    const { log, state, policy, enqueue, catchUps } = this.#options;
     await new Promise<void>((resolve, reject) => {
       enqueue(() => {
         const oldestSnapshotIndex = log.recordedSnapshots()[0]?.index ?? 0;
         const { appliedIndex } = state;
-        const to = compactTo(policy, { appliedIndex, oldestSnapshotIndex, snapshotsInFlight: snapshotsInFlight() });
+        const to = catchUps.limit(compactTo(policy, { appliedIndex, oldestSnapshotIndex }));
         if (to < log.firstIndex()) resolve();
         else log.compact(to).then(resolve, reject);
       });
@@ -196,9 +197,7 @@ export function compactTo(
     readonly appliedIndex: number;
     /** Index of the oldest recorded snapshot, which is the fallback if the newest one is damaged. */
     readonly oldestSnapshotIndex: number;
-    /** Indexes of the snapshots being sent. Each recipient will need the entries that follow its snapshot. */
-    readonly snapshotsInFlight: readonly number[];
   },
 ): number {
-  return Math.min(state.appliedIndex - policy.trailingEntries, state.oldestSnapshotIndex, ...state.snapshotsInFlight);
+  return Math.min(state.appliedIndex - policy.trailingEntries, state.oldestSnapshotIndex);
 }

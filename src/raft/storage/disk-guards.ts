@@ -52,7 +52,12 @@ export class FreeSpaceGuard {
 
   /** True if the estimated free space is below `freeBytesMin` or has not been measured yet. Performs no I/O. */
   get isLow(): boolean {
-    return this.#freeBytes - this.#writtenBytes < this.#freeBytesMin;
+    return this.spareBytes < 0;
+  }
+
+  /** Estimated free space above `freeBytesMin`. Performs no I/O. */
+  get spareBytes(): number {
+    return this.#freeBytes - this.#writtenBytes - this.#freeBytesMin;
   }
 
   /**

@@ -32,10 +32,9 @@ describe('a Raft node', () => {
     assert.equal(due(100, 100, 500_000), false);
   });
 
-  it('log compaction keeps all entries after the oldest local snapshot and after any snapshot being sent (Raft safety rule 4)', () => {
-    const at = { appliedIndex: 50_000, oldestSnapshotIndex: 45_000, snapshotsInFlight: [] };
+  it('log compaction keeps all entries after the oldest local snapshot (Raft safety rule 4)', () => {
+    const at = { appliedIndex: 50_000, oldestSnapshotIndex: 45_000 };
     assert.equal(compactTo(policy, at), 39_760);
-    assert.equal(compactTo(policy, { ...at, snapshotsInFlight: [41_000, 30_000] }), 30_000);
     assert.equal(compactTo(policy, { ...at, oldestSnapshotIndex: 20_000 }), 20_000);
     assert.ok(compactTo(policy, { ...at, appliedIndex: 9_000 }) <= 0);
   });
@@ -131,6 +130,30 @@ describe('ApplyQueue', () => {
       entries.map(({ index }) => index),
     );
     assert.deepEqual(finished, [response]);
+  });
+
+  it('ApplyQueue pauses a restore after its time limit, and applies later entries only after the last step', () => {
+    let nowMs = 0;
+    const queue = new ApplyQueue(() => nowMs, { entriesMax: 1_000, durationMsMax: 5 });
+    const events: string[] = [];
+    function* steps(): Generator<void> {
+      for (const name of ['first', 'second', 'third']) {
+        events.push(name);
+        nowMs += 3;
+        yield;
+      }
+    }
+    queue.pushRestore(steps(), () => events.push('restored'));
+    queue.push({ entries: [{ index: 9, term: 1, type: 'normal', data: new Uint8Array(0) }], responses: [] });
+    const run = (): number =>
+      queue.run(
+        ({ index }) => events.push(`entry ${index}`),
+        () => {},
+      );
+    run();
+    assert.deepEqual(events, ['first', 'second']);
+    run();
+    assert.deepEqual(events, ['first', 'second', 'third', 'restored', 'entry 9']);
   });
 });
 

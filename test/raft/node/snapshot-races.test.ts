@@ -74,7 +74,7 @@ class Follower {
         return index;
       },
       snapshot: () => new Uint8Array(8),
-      restore: (_bytes, index) => follower.restored.push(index),
+      restore: (_bytes, index) => void follower.restored.push(index),
     });
     follower.driver = new Driver<number>({
       id: SELF,
