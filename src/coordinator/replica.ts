@@ -13,8 +13,9 @@ import {
   type Command,
   type CommandBody,
   type CoordinatorState,
+  captureState,
   createState,
-  decodeState,
+  decodeStateInSteps,
   encodeCommand,
   encodeState,
   isLive,
@@ -93,11 +94,8 @@ export class Replica {
   async start(): Promise<void> {
     const machine: StateMachine<readonly StateEvent[]> = {
       apply: (entry) => this.#recordingFailure(() => this.#apply(entry)),
-      snapshot: () => encodeState(this.#state),
-      restore: (bytes) => {
-        this.#state = this.#recordingFailure(() => decodeState(bytes, this.#versions.supported));
-        for (const taskId of this.#state.tasks.keys()) this.#announceCircuit(taskId);
-      },
+      snapshot: () => captureState(this.#state),
+      restore: (bytes) => this.#restore(bytes),
     };
     await this.log.start(machine);
   }
@@ -176,6 +174,19 @@ export class Replica {
       this.#failure = ZkraftError.from(error);
       throw error;
     }
+  }
+
+  *#restore(bytes: Uint8Array): Generator<void> {
+    const steps = decodeStateInSteps(bytes, this.#versions.supported);
+    for (;;) {
+      const step = this.#recordingFailure(() => steps.next());
+      if (step.done === true) {
+        this.#state = step.value;
+        break;
+      }
+      yield;
+    }
+    for (const taskId of this.#state.tasks.keys()) this.#announceCircuit(taskId);
   }
 
   #apply(entry: LogEntry): readonly StateEvent[] {
