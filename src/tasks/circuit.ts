@@ -82,14 +82,28 @@ interface BoundSignal {
 const invalidInput = (problem: string, remedy?: string): ZkraftError =>
   new ZkraftError('invalid_input', problem, { field: 'input', remedy });
 
-/** Validates and encodes circom input JSON, yielding to the event loop regularly. Rejects with `invalid_input`. */
-export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTES_MAX): Promise<EncodedSignals> {
+/** The first signals of the input that was encoded last, with at most `VALUES_PER_TURN` values in all. */
+export type PreviousSignals = { readonly signal: EncodedSignals[number]; readonly values: bigint[] }[];
+
+/**
+ * Validates and encodes circom input JSON, yielding to the event loop regularly. Rejects with `invalid_input`.
+ *
+ * The inputs of a batch have the same names and many equal values, such as the upper siblings of paths. Pass the same
+ * `previous` for each of them, and only the differences are encoded. The results can then share their records.
+ */
+export async function encodeSignals(
+  input: CircuitInput,
+  bytesMax = SIGNALS_BYTES_MAX,
+  previous: PreviousSignals = [],
+): Promise<EncodedSignals> {
   const limit = Math.min(bytesMax, SIGNALS_BYTES_MAX);
   const signals = new Map<string, EncodedSignals[number]>();
   let bytes = 0;
   let converted = 0;
   for (const { name, length, valueAt } of flattenSignals(input)) {
-    if (!INPUT_NAME.test(name)) {
+    const before = previous[signals.size];
+    const like = before?.signal.name === name && before.signal.length === length ? before : undefined;
+    if (like === undefined && !INPUT_NAME.test(name)) {
       throw invalidInput('a signal name is malformed', 'use 1 to 256 letters, digits and the characters _ $ . [ ]');
     }
     if (signals.has(name)) throw signalError(name, 'is given twice');
@@ -101,20 +115,35 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
         'send fewer values, or raise server.body_limit_bytes',
       );
     }
-    const record = Buffer.allocUnsafe(valuesAt + length * ELEMENT_BYTES);
-    record.writeUInt16BE(name.length);
-    for (let i = 0; i < name.length; i++) record[2 + i] = name.charCodeAt(i);
-    record.writeUInt32BE(length, valuesAt - 4);
+    const values: bigint[] | undefined = converted + length < VALUES_PER_TURN ? [] : undefined;
+    let signal = like?.signal ?? blankSignal(name, length);
     for (let i = 0; i < length; i++) {
-      writeElement(record, valuesAt + i * ELEMENT_BYTES, valueAt(i, 'input.'));
+      const value = valueAt(i, 'input.');
+      values?.push(value);
+      if (value !== like?.values[i]) {
+        if (signal === like?.signal)
+          signal = { name, nameHash: signal.nameHash, length, record: Buffer.from(signal.record) };
+        writeElement(signal.record, valuesAt + i * ELEMENT_BYTES, value);
+      }
       converted += 1;
       if (converted % VALUES_PER_TURN === 0) await nextTurn();
     }
-    signals.set(name, { name, nameHash: signalNameHash(name), length, record });
+    // Dropping the later entries keeps the limit, even if each input has its values in another signal.
+    if (like === undefined && previous.length > signals.size) previous.length = signals.size;
+    if (values !== undefined) previous[signals.size] = { signal, values };
+    signals.set(name, signal);
     converted += 1;
     if (converted % VALUES_PER_TURN === 0) await nextTurn();
   }
-  return [...signals].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, signal]) => signal);
+  return [...signals.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** Creates a signal whose values have yet to be written. */
+function blankSignal(name: string, length: number): EncodedSignals[number] {
+  const record = Buffer.allocUnsafe(SIGNAL_HEADER_BYTES + name.length + length * ELEMENT_BYTES);
+  record.writeUInt16BE(name.length);
+  record.writeUInt32BE(length, 2 + record.write(name, 2, 'latin1'));
+  return { name, nameHash: signalNameHash(name), length, record };
 }
 
 /** Reads the input signal that starts at offset `at`. Throws a RangeError if the signal is truncated. */

@@ -8,6 +8,7 @@ export {
   circuitTask,
   type ExpectedSignals,
   encodeSignals,
+  type PreviousSignals,
   parseExpectedSignal,
   SIGNALS_BYTES_MAX,
   suppliesWitness,

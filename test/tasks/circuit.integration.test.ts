@@ -11,6 +11,7 @@ import {
   encodeSignals,
   isTaskPayload,
   kindOf,
+  type PreviousSignals,
   witnessTask,
 } from '../../src/tasks/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
@@ -117,6 +118,25 @@ describe('the input of a circuit task', () => {
     for (const input of [benign.input.subarray(0, -1), benign.input.subarray(0, 9), new Uint8Array(), trigger.input]) {
       assert.throws(() => kind.checkInput({ ...benign, input }, 'product'), isCodedError('invalid_input'));
     }
+  });
+
+  it('an input has the same encoding after any previous one, and leaves the earlier encodings unchanged', async () => {
+    const inputs: CircuitInput[] = [
+      { a: 1, b: [2, 3] },
+      { a: 1, b: [2, 4] },
+      { a: 5, b: [2, 4, 6] },
+      { c: 5, b: [2, 4, 6] },
+      { b: new Array(2_000).fill(2), c: 5 },
+      { a: 1, b: [2, 3] },
+    ];
+    const previous: PreviousSignals = [];
+    const encoded = [];
+    for (const input of inputs) {
+      encoded.push(await encodeSignals(input, undefined, previous));
+      await assert.rejects(encodeSignals({ a: 1, b: [7, 'x'] }, undefined, [...previous]), { code: 'invalid_input' });
+    }
+    assert.deepEqual(encoded, await Promise.all(inputs.map((input) => encodeSignals(input))));
+    assert.equal(encoded[1]?.[0], encoded[0]?.[0]);
   });
 
   it('encodeSignals yields to the event loop while encoding a large input', async () => {

@@ -21,6 +21,7 @@ import {
   type ExpectedSignals,
   encodeSignals,
   inputLength,
+  type PreviousSignals,
   parseExpectedSignal,
   SIGNALS_BYTES_MAX,
   witnessTask,
@@ -89,8 +90,9 @@ export async function parseProveRequest(
       }),
     );
   let bytes = 0;
+  const previous: PreviousSignals = [];
   const encode = async (item: ItemValues) => {
-    const signals = await encodeSignals(item.input, inputBytesMax(deps));
+    const signals = await encodeSignals(item.input, inputBytesMax(deps), previous);
     const expected = readExpected(item.expected);
     // References can make the expected values much larger than their part of the body.
     const itemBytes = signals.reduce((sum, { record }) => sum + record.length, (expected?.length ?? 0) * ELEMENT_BYTES);
