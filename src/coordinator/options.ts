@@ -72,7 +72,7 @@ export const LIMITS = {
   /** Time that a task must wait in the queue for its effective priority to rise by 1. */
   ageingMs: 30_000,
   /** Outcomes that may wait in the replicated state for the database before the leader stops assigning. */
-  outboxMax: 10_000,
+  outboxMax: 20_000,
 };
 
 /** A worker can miss five heartbeats before it is declared dead. */

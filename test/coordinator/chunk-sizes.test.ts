@@ -169,3 +169,13 @@ test('a chunk stays short on one thread, although the worker was fast while one 
   };
   assert.deepEqual([1_000, 8_000, 30_000].map(sizeFor), [6, 3, 1]);
 });
+
+test("credit lengthens a worker's chunks only as far as its tasks' bytes allow", () => {
+  const cost = { measured: true, witnessMs: 0, proveMs: 1, keyBytes: 1, proofBytes: 1 };
+  const circuit = { cost, manifest: { publicSignals: [] } } as unknown as ScheduledVersion;
+  const sizeFor = (freeMiB: number, inputBytes: number): number => {
+    const view = { ...worker, slots: 64, tasksMax: 16_384, freeTaskBytes: freeMiB * 2 ** 20 };
+    return plannedSize(row(1, { inputBytes }), circuit, view, 1);
+  };
+  assert.deepEqual([sizeFor(1, 100), sizeFor(0.5, 100), sizeFor(0.5, 16_000), sizeFor(0, 100)], [128, 64, 32, 15]);
+});

@@ -6,7 +6,13 @@
  */
 
 import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
-import { type CommandBody, type CoordinatorState, type LeaseRef, loadOf } from '../../src/coordinator/state/index.ts';
+import {
+  type CommandBody,
+  type CoordinatorState,
+  CREDIT_VERSION,
+  type LeaseRef,
+  loadOf,
+} from '../../src/coordinator/state/index.ts';
 import { fc } from '../support/fast-check.ts';
 import { completionOf } from './completion.ts';
 
@@ -106,6 +112,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
         keyHash: `key of ${workerId}`,
         chunkMax: step.mutation > 2 ? 1 + (step.pick % 5) : 1,
       };
+      if (step.pick > 5) return { kind: 'worker_added', worker, held: [], heldEpochs: held.map(({ epoch }) => epoch) };
       return { kind: 'worker_added', worker, held };
     }
     case 2:
@@ -177,6 +184,8 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
     case 12:
       if (step.pick < 2) return { kind: 'input_lost', lease };
       if (step.pick < 5) return { kind: 'tasks_preempted', leases: [lease] };
+      if (step.pick > 5 && state.version >= CREDIT_VERSION)
+        return { kind: 'chunk_expired', leases: [lease, lease], code: 'lease_expired', message: 'silence' };
       return { kind: 'lease_expired', lease, code: 'lease_expired', message: 'silence' };
     case 13:
       return step.pick < 5

@@ -81,7 +81,7 @@ describe('fair queuing', () => {
   test('an owner that is set aside keeps its turn after a large estimate was refunded', () => {
     const queue = new FairQueue();
     const busy = queue.activate('busy');
-    queue.chargeTask(busy, 'cancelled', 1_000_000);
+    queue.chargeTasks(busy, [{ id: 'cancelled' }], 1_000_000);
     queue.serve(busy);
     queue.settle('cancelled', 0);
     const waiting = queue.activate('waiting');

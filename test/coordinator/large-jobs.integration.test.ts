@@ -30,6 +30,20 @@ for (const [what, proofMs, tasks, chunks] of [
   );
 }
 
+test('an owner with many leased tasks fills its chunks although slots are free, and another owner does not', () =>
+  Network.run(async (network) => {
+    const { submit, chunks } = await fleetOf(network, 8);
+    const [first] = submit(600);
+    await network.clock.sleep(40);
+    chunks();
+    submit(150);
+    await network.clock.sleep(40);
+    assert.deepEqual(chunks(), Array(10).fill(15));
+    network.submit('bob', first?.circuit ?? assert.fail(), 30);
+    await network.clock.sleep(40);
+    assert.deepEqual(chunks(), Array(30).fill(1));
+  }));
+
 test('the items of a large job are not read again while they are leased', (t) =>
   Network.run(async (network) => {
     const { submit } = await fleetOf(network, 1);
@@ -68,11 +82,11 @@ test('a leader that cannot keep up says so, wants no more workers, and keeps its
     assert.deepEqual(new Set(chunks()), new Set([15]));
   }));
 
-test('an owner gets no slots while over a thousand of its proofs await verification', () =>
+test('an owner gets no slots while over two thousand of its proofs await verification', () =>
   Network.run(async (network) => {
     const { submit, chunks } = await fleetOf(network, 4);
     network.validator.proofMs = 10;
-    submit(1_500);
+    submit(2_600);
     await network.clock.sleep(SECOND);
     chunks();
     const later = submit(10);

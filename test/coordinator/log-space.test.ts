@@ -22,7 +22,14 @@ const NOW_MS = 2e12;
 
 /** Encodes the largest assignment that the scheduler plans for tasks that `failedWorkers` workers have failed. */
 function largestAssignment(failedWorkers: number, signals = 1): Uint8Array {
-  const worker = { slots: 1, chunkMax: 1e9, freeBytes: 1e9, running: new Map() } as WorkerView;
+  const worker = {
+    slots: 1,
+    chunkMax: 1e9,
+    tasksMax: 1e9,
+    freeTaskBytes: 1e9,
+    freeBytes: 1e9,
+    running: new Map(),
+  } as WorkerView;
   const cost = { measured: true, witnessMs: 0, proveMs: 1, keyBytes: 1, proofBytes: 1 };
   const circuit = { cost, manifest: { publicSignals: new Array(signals).fill('out') } } as unknown as ScheduledVersion;
   const failure = {
@@ -59,6 +66,7 @@ test("the largest entries that an owner's tasks can cause are within the limit [
   const entries = [
     completion(PUBLIC_SIGNALS_MAX),
     encodeCommand({ kind: 'tasks_preempted', leases: new Array(512).fill(lease) }, NOW_MS),
+    encodeCommand({ kind: 'chunk_expired', leases: new Array(128).fill(lease), code: NAME, message: NAME }, NOW_MS),
     // A chunk of 128 tasks has at most 190 public signals.
     ...[1, 190, PUBLIC_SIGNALS_MAX].flatMap((signals) =>
       [0, 1, 2, 8].map((failed) => largestAssignment(failed, signals)),

@@ -1,13 +1,15 @@
 /** The SendReports stream, tested with the real worker's `Connection`. */
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
-import { describe, test } from 'node:test';
+import { describe, mock, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { VERSION } from '../../src/common/index.ts';
 import { type Lease, RemoteError, WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
+import { Scheduler } from '../../src/coordinator/scheduler/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
 import { Connection } from '../../src/worker/link/connection.ts';
 import { isCodedError } from '../support/coded-errors.ts';
+import { startOneWayProxy } from '../support/one-way-proxy.ts';
 import { leasesOf } from './fake-worker.ts';
 import type { CoordinatorFixture } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
@@ -28,10 +30,10 @@ async function complete(connection: Connection, lease: Lease): Promise<void> {
 /** Creates a connection. After `register` is called, `leases` collects the lease of each assignment received. */
 async function connect(
   fixture: CoordinatorFixture,
-  { key = 'a'.repeat(64), token = '', slots = 4, chunkMax = 0 } = {},
+  { key = 'a'.repeat(64), token = '', slots = 4, chunkMax = 0, port = fixture.coordinator.grpcPort } = {},
 ) {
   const connection = new Connection({
-    address: `127.0.0.1:${fixture.coordinator.grpcPort}`,
+    address: `127.0.0.1:${port}`,
     workerId: 'w1',
     workerToken: token,
     workerKey: key,
@@ -62,8 +64,8 @@ async function connect(
 }
 
 /** Connects a worker, and lets it obtain a chunk of four tasks. */
-async function holdChunk(fixture: CoordinatorFixture) {
-  const { connection, leases, register } = await connect(fixture, { slots: 1, chunkMax: 4 });
+async function holdChunk(fixture: CoordinatorFixture, port = fixture.coordinator.grpcPort) {
+  const { connection, leases, register } = await connect(fixture, { slots: 1, chunkMax: 4, port });
   const rows = Array.from({ length: 5 }, () => fixture.submit({ groupKey: 'job' }));
   await register();
   await fixture.until(() => leases.length > 0);
@@ -77,7 +79,7 @@ async function holdChunk(fixture: CoordinatorFixture) {
 }
 
 /** Sends a report again and again on a stream whose responses nobody reads, and returns how many were handled. */
-async function countHandled(report: object): Promise<number> {
+async function countHandled(report: object, bytes = 0): Promise<number> {
   let handled = 0;
   const respond = async () => {
     handled += 1;
@@ -92,7 +94,7 @@ async function countHandled(report: object): Promise<number> {
   let sent = 0;
   const read = function (this: Duplex): void {
     sent += 1;
-    this.push(sent > 5_000 ? null : { number: BigInt(sent), report });
+    this.push(sent > 5_000 ? null : { number: BigInt(sent), report, bytes });
   };
   const call: unknown = new Duplex({ objectMode: true, read, write: () => undefined });
   serve(call as Parameters<typeof serve>[0]);
@@ -135,10 +137,11 @@ describe('SendReports', () => {
       const { connection, chunk } = await holdChunk(fixture);
       const valid = proved(chunk[0]);
       await assert.rejects(connection.reportCompletion([]), /proofs\[0\].lease is missing/);
+      await assert.rejects(connection.reportCompletion(Array(129).fill(valid)), /at most 128 entries/);
       for (const [change, message] of [
         [{ lease: { ...chunk[1], workerId: 'w2' } }, /same assignment/],
         [{ lease: chunk[0] }, /repeat a task/],
-        [{ proof: new Uint8Array(20_000) }, /deserializing/],
+        [{ proof: new Uint8Array(70_000) }, /deserializing/],
       ] as [object, RegExp][])
         await assert.rejects(connection.reportCompletion([valid, { ...valid, lease: chunk[1], ...change }]), message);
       connection.end(new RemoteError('shutting_down', 'over'));
@@ -201,6 +204,36 @@ describe('SendReports', () => {
     { 'worker.token': 'the-token-of-the-fleet' },
   );
 
+  coordinatorTest(
+    'a worker that has proved a chunk can send a megabyte of reports in one round trip',
+    async (fixture) => {
+      const proxy = await startOneWayProxy(fixture.coordinator.grpcPort);
+      const { connection, chunk } = await holdChunk(fixture, proxy.port);
+      try {
+        await connection.reportCompletion([proved(chunk[0]), proved(chunk[1])]);
+        await connection.acknowledge(chunk[2]);
+        proxy.mute('server');
+        const large = [proved(chunk[0], new Uint8Array(60_000)), proved(chunk[1])];
+        for (let i = 0; i < 20; i++) connection.reportCompletion(large).catch(() => {});
+        await fixture.until(() => proxy.bytesFromClients() > 2 ** 20);
+      } finally {
+        connection.end(new RemoteError('shutting_down', 'over'));
+        proxy.close();
+      }
+    },
+  );
+
+  coordinatorTest('a worker sends more proofs at once for as long as the leader has room for them', async (fixture) => {
+    const { connection, chunk } = await holdChunk(fixture);
+    connection.proofsInFlightMax = 1_000;
+    await connection.reportCompletion([proved(chunk[0]), proved(chunk[1])]);
+    assert.equal(connection.proofsInFlightMax, 1_002);
+    const behind = mock.method(Scheduler.prototype, 'hasRoomToVerify', () => false);
+    await connection.reportCompletion([proved(chunk[2])]).finally(() => behind.mock.restore());
+    assert.equal(connection.proofsInFlightMax, 501);
+    connection.end(new RemoteError('shutting_down', 'over'));
+  });
+
   test('the coordinator stops reading reports from a worker that does not read the responses [mutant:worker-reports-unbounded]', async () => {
     const handled = await countHandled({ $case: 'start', value: {} });
     assert.ok(handled > 100 && handled < 400, `${handled} reports were handled`);
@@ -211,9 +244,14 @@ describe('SendReports', () => {
     assert.equal(await countHandled({ $case: 'completion', value: { proofs: [proof] } }), 32);
   });
 
-  test('reports of chunks pause a stream by their proofs, so that about a thousand await a response', async () => {
+  test('reports pause a stream by their size', async () => {
+    const proofs = ['a', 'b'].map((taskId) => ({ lease: { taskId }, publicSignals: [] }));
+    assert.equal(await countHandled({ $case: 'completion', value: { proofs } }, 65_536), 64);
+  });
+
+  test('reports of chunks pause a stream by their proofs, so that about four thousand await a response', async () => {
     const completions = Array.from({ length: 30 }, (_, i) => ({ lease: { taskId: `${i}` }, publicSignals: [] }));
     const handled = completions.length * (await countHandled({ $case: 'completion', value: { proofs: completions } }));
-    assert.ok(handled > 900 && handled < 1_100, `${handled} proofs were handled`);
+    assert.ok(handled > 3_700 && handled <= 4_096, `${handled} proofs were handled`);
   });
 });

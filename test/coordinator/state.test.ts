@@ -1,13 +1,14 @@
 /** Example-based tests of each state machine transition. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
+import { WORKER_LEASES_BASE, WORKER_LEASES_MAX, WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import {
   apply,
   applyEntry,
   BAD_PROOFS_MAX,
   type CommandBody,
   type CoordinatorState,
+  CREDIT_VERSION,
   createState,
   DEATHS_VERSION,
   decodeState,
@@ -582,6 +583,46 @@ describe('a chunk', () => {
     assert.deepEqual(chunk(c, ['another']), [{ kind: 'rejected', taskId: 'another', reason: 'no_free_slot' }]);
     c.complete(c.lease(T3));
     assert.equal(loadOf(c.state, 'w1'), 1);
+  });
+
+  test('a worker earns credit with each proof, and pays with each lease that it wastes but not for a cancelled one', () => {
+    const c = withWorker();
+    const credit = () => c.state.workers.get('w1')?.credit;
+    const prove = (...ids: string[]): void => {
+      chunk(c, ids);
+      for (const id of ids) c.complete(c.lease(id));
+    };
+    prove('early');
+    assert.equal(credit(), undefined);
+    c.do({ kind: 'version_raised', to: CREDIT_VERSION });
+    prove(...'abcdefgh');
+    chunk(c, [...'ijklmn']);
+    c.do({ kind: 'task_cancelled', taskId: 'i', requestId: 'r', attempt: 1, reason: 'requested' });
+    assert.equal(credit(), 8);
+    c.fail(c.lease('j'));
+    c.do({ kind: 'chunk_expired', leases: [c.lease('k'), c.lease('l')], code: 'lease_expired', message: 'm' });
+    c.do({ kind: 'task_returned', lease: c.lease('m') });
+    c.state = decodeState(encodeState(c.state));
+    c.worker('w1', 1, [], 8);
+    assert.equal(credit(), 3);
+    const worker = c.state.workers.get('w1') ?? assert.fail();
+    worker.credit = WORKER_LEASES_MAX - WORKER_LEASES_BASE - 1;
+    prove('x', 'y');
+    assert.equal(credit(), WORKER_LEASES_MAX - WORKER_LEASES_BASE);
+  });
+
+  test('a registration keeps the chunks whose epochs it lists, once all coordinators would', () => {
+    const phasesAt = (version: number) => {
+      const c = withWorker(2);
+      c.do({ kind: 'version_raised', to: version });
+      chunk(c, [T1, T2]);
+      chunk(c, [T3]);
+      const worker = c.state.workers.get('w1') ?? assert.fail();
+      c.do({ kind: 'worker_added', worker, held: [], heldEpochs: [c.lease(T1).epoch] });
+      return [T1, T2, T3].map((id) => c.state.tasks.get(id)?.phase);
+    };
+    assert.deepEqual(phasesAt(CREDIT_VERSION), ['assigned', 'assigned', 'pending']);
+    assert.deepEqual(phasesAt(CREDIT_VERSION - 1), ['pending', 'pending', 'pending']);
   });
 
   test('a chunk starts as a unit, but its tasks are cancelled and retried individually', () => {

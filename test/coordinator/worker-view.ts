@@ -1,5 +1,6 @@
 /** A worker as the scheduler sees it. */
-import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
+import { WORKER_LEASES_BASE, WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
+import { WORKER_TASK_BYTES_MAX } from '../../src/coordinator/scheduler/chunks.ts';
 import { RELIABILITY, type WorkerView } from '../../src/coordinator/scheduler/policy.ts';
 
 export const workerView = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
@@ -10,6 +11,8 @@ export const workerView = (id: string, fields: Partial<WorkerView> = {}): Worker
   protocol: WORKER_PROTOCOL,
   softwareVersion: '0.1.9',
   chunkMax: 1,
+  tasksMax: WORKER_LEASES_BASE,
+  freeTaskBytes: WORKER_TASK_BYTES_MAX,
   memoryBytes: 100,
   freeBytes: 100,
   running: new Map(),

@@ -151,16 +151,16 @@ describe('chunks', () => {
     });
   }
 
-  it('a quick proof waits at most a second for the rest of its chunk', async () => {
+  it('a quick proof waits at most 2.5 s for the rest of its chunk', async () => {
     const clock = new FakeClock();
     const { leader, worker, allow } = await setUp({ clock });
     for (const leafIndex of [0, 1]) allow(leafIndex);
     leader.assign(chunkOf(3).assignment);
     await leader.until(() => worker.state().reports_pending === 2, 'two proofs wait');
-    await clock.advance(1_000);
+    await clock.advance(2_500);
     await leader.until(() => leader.completions.length === 2, 'they are reported');
     assert.equal(leader.of('startTask').length, 0);
-    await clock.advance(2_000);
+    await clock.advance(500);
     await leader.until(() => leader.of('startTask').length === 1, 'the start of the stalled chunk is reported');
     allow(2);
   });

@@ -2,6 +2,7 @@
 export * from './channel-sockets.ts';
 export * from './connections.ts';
 export * from './errors.ts';
+export * from './flow-control.ts';
 export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';
 export {
@@ -19,16 +20,22 @@ export * from './own-user.ts';
 export * from './worker-key.ts';
 
 /**
- * Size limit of a report, which is enough for about 30 Merkle proofs. The whole message stays in the
- * leader's memory until its last proof is verified. A report of one proof can be larger.
+ * Size limit of a report, which is enough for a whole chunk of Merkle proofs. The whole message stays in the leader's
+ * memory until its last proof is verified. A report of one proof can be larger.
  */
-export const REPORT_BYTES_MAX = 16 * 1024;
+export const REPORT_BYTES_MAX = 64 * 1024;
+/** The limit of a leader that does not know `held_chunks`. */
+export const SMALL_REPORT_BYTES_MAX = 16 * 1024;
+/** Maximum number of tasks in an assignment, and of proofs in a report. */
+export const CHUNK_SIZE_MAX = 128;
 
 /**
- * Maximum leased tasks per worker, with those in its spare slot. A worker lists up to 1,000 leases in a heartbeat, among
- * them a few that have just ended.
+ * Leased tasks that any worker may hold, with those in its spare slot. A worker that lists its leases one by one lists
+ * up to 1,000, among them a few that have just ended.
  */
-export const WORKER_LEASES_MAX = 980;
+export const WORKER_LEASES_BASE = 980;
+/** Maximum leased tasks of a worker that lists its leases by chunk. It earns those beyond the base with verified proofs. */
+export const WORKER_LEASES_MAX = 16_384;
 
 /** Number of the worker protocol, whose rules of change are in proto/zkraft/v1/worker.proto. */
 export const WORKER_PROTOCOL = 2;

@@ -34,7 +34,7 @@ const PAGE_ROWS = 64;
  * The part of the outbox that cancellations may fill. They cost an owner no worker time, so they can arrive in bulk, and
  * other owners' results are written after them.
  */
-const OUTBOX_SHARE = 0.05;
+const OUTBOX_SHARE = 0.025;
 const OUTBOX_CHECK_MS = 20;
 
 export class Cancellations {

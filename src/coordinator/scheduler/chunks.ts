@@ -9,7 +9,7 @@
  */
 
 import { QUICK_PROOF_MS } from '../../common/index.ts';
-import { WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
+import { CHUNK_SIZE_MAX, WORKER_LEASES_BASE } from '../../common/rpc/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
 import { failureRuleOf } from '../../tasks/index.ts';
 import { Heap } from './heap.ts';
@@ -32,16 +32,26 @@ const ONE_THREAD_CHUNK_MS = 24_000;
  * enough for a slow worker.
  */
 const INITIAL_CHUNK_SIZE = 4;
-const CHUNK_SIZE_MAX = 128;
 /**
  * The leader would spend more time on hundreds of tiny assignments than they save. A pass therefore spreads a group of
  * quick proofs over this many slots, and takes another only when those chunks are full or have `EFFICIENT_CHUNK_SIZE`
  * tasks.
  */
 const SPREAD_SLOTS = 64;
+/**
+ * An owner that has more leased tasks than this is working through a backlog. Its quick proofs are not spread at all,
+ * because the leader's work per task then matters more than the time of one batch.
+ */
+const BACKLOG_TASKS = 512;
 
-export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunkMax'>, msPerProof?: number): number {
-  const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / (slots + 1)));
+/** Divides a worker's tasks equally among its slots and its spare slot, so that long chunks leave no slot unusable. */
+const tasksPerSlot = (tasks: number, slots: number): number => Math.floor(tasks / (slots + 1));
+
+export function chunkSize(
+  { slots, chunkMax, tasksMax }: Pick<WorkerView, 'slots' | 'chunkMax' | 'tasksMax'>,
+  msPerProof?: number,
+): number {
+  const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, tasksPerSlot(tasksMax, slots));
   if (msPerProof === undefined) return Math.max(1, Math.min(limit, INITIAL_CHUNK_SIZE));
   const tasksIn = (ms: number): number => Math.round(ms / Math.max(1, msPerProof));
   const wanted = Math.max(tasksIn(CHUNK_MS), Math.min(EFFICIENT_CHUNK_SIZE, tasksIn(SLOW_CHUNK_MS)));
@@ -53,13 +63,21 @@ export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunk
  * task that exceeds the limit is assigned alone.
  */
 const CHUNK_BYTES_MAX = 1024 * 1024;
+/** The least that a task counts as. It exceeds what the leader keeps for a lease. */
+const TASK_BYTES_MIN = CHUNK_BYTES_MAX / CHUNK_SIZE_MAX;
+/** Size of a worker's tasks, by `taskBytes`, from which its credit no longer lengthens its chunks. */
+export const WORKER_TASK_BYTES_MAX = 128 * 1024 * 1024;
 
 /** Rounds an input size up to a power of two, at least 8 KiB. All tasks of a chunk have the same rounded size. */
-const roundedInputBytes = ({ inputBytes }: ReadyTask): number =>
-  2 ** Math.ceil(Math.log2(Math.max(inputBytes, CHUNK_BYTES_MAX / CHUNK_SIZE_MAX)));
+const roundedInputBytes = ({ inputBytes }: Pick<ReadyTask, 'inputBytes'>): number =>
+  inputBytes <= TASK_BYTES_MIN ? TASK_BYTES_MIN : 2 ** Math.ceil(Math.log2(inputBytes));
 
 /** Estimates the size of one proof's public signals in the replicated state, where they are base64-encoded. */
 export const resultBytes = ({ manifest }: ScheduledVersion): number => 43 * manifest.publicSignals.length;
+
+/** Returns what a task counts as towards the limits on the bytes of a chunk and of a worker. */
+export const taskBytes = (task: Pick<ReadyTask, 'inputBytes'>, circuit: ScheduledVersion | undefined): number =>
+  Math.max(roundedInputBytes(task), circuit === undefined ? 0 : resultBytes(circuit));
 
 /**
  * A task that several workers have failed also runs alone. An assignment's Raft entry contains the failures of all its
@@ -84,11 +102,16 @@ export function plannedSize(
   const { cost } = circuit;
   const costMs = cost.witnessMs + cost.proveMs;
   const byTime = chunkSize(worker, msPerProof ?? costMs);
-  const byBytes = Math.floor(CHUNK_BYTES_MAX / Math.max(roundedInputBytes(row), resultBytes(circuit)));
+  const bytes = taskBytes(row, circuit);
+  const byBytes = Math.floor(CHUNK_BYTES_MAX / bytes);
+  const byWorkerBytes = Math.max(
+    tasksPerSlot(WORKER_LEASES_BASE, worker.slots),
+    Math.floor(worker.freeTaskBytes / bytes),
+  );
   const byCost = cost.measured ? Math.floor(ONE_THREAD_CHUNK_MS / costMs) : chunkSize(worker, msPerProof);
   const fitsInMemory = (tasks: number): boolean =>
     bytesToAdd(worker, { circuitDigest: row.circuitDigest, cost }, tasks) <= worker.freeBytes;
-  let size = Math.min(byTime, byBytes, byCost);
+  let size = Math.min(byTime, byBytes, byWorkerBytes, byCost);
   while (size > 1 && !fitsInMemory(size)) size -= 1;
   return Math.max(1, size);
 }
@@ -120,10 +143,25 @@ interface Group {
 const groupOf = (row: ReadyTask): string =>
   `${row.groupKey}/${row.isDedicated}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
 
+/** Returns whether `groupOf` is equal for two tasks, at a fraction of the cost of building the keys. */
+const isSameGroup = (a: ReadyTask, b: ReadyTask): boolean =>
+  a.groupKey === b.groupKey &&
+  a.isDedicated === b.isDedicated &&
+  a.priority === b.priority &&
+  a.payload.kind === b.payload.kind &&
+  a.circuitId === b.circuitId &&
+  a.circuitDigest === b.circuitDigest &&
+  roundedInputBytes(a) === roundedInputBytes(b);
+
 type WorkerFilter = (workers: readonly WorkerView[]) => readonly WorkerView[];
 
 /** Number of chunks that are considered for a retried task, which not every worker may receive. */
 const RETRY_CHUNKS_MAX = 32;
+
+function firstAllowed(chunks: readonly Chunk[], allow: WorkerFilter): Chunk | undefined {
+  const allowed = allow(chunks.map(({ worker }) => worker));
+  return chunks.find(({ worker }) => allowed.includes(worker));
+}
 
 /** The chunks that a scheduling pass has started but not yet leased. */
 export class ChunkPlan {
@@ -133,6 +171,8 @@ export class ChunkPlan {
   readonly #ownerRoom = new Map<string, number>();
   readonly #circuitRoom = new Map<string, number>();
   #tasks = 0;
+  /** The group that was found last, to which the next task usually belongs too. */
+  #recent: Group | undefined;
 
   get tasks(): number {
     return this.#tasks;
@@ -146,14 +186,19 @@ export class ChunkPlan {
     return (this.#circuitRoom.get(circuitDigest) ?? 0) > 0;
   }
 
-  /** Returns whether a task that takes `proofMs` should join a chunk although slots are free. */
-  isSpread(row: ReadyTask, proofMs: number): boolean {
-    const isQuick = proofMs < QUICK_PROOF_MS;
-    if (!isQuick || this.#chunks.length < SPREAD_SLOTS) return false;
-    const group = this.#groups.get(groupOf(row));
-    if (group === undefined || group.chunks.length < SPREAD_SLOTS) return false;
-    const leastFull = group.open.first;
-    return leastFull !== undefined && leastFull.rows.length < EFFICIENT_CHUNK_SIZE;
+  /** Returns whether a task that takes `proofMs` should join a chunk although slots are free. `leased` counts its owner's leases. */
+  prefersJoining(row: ReadyTask, proofMs: number, leased: number): boolean {
+    const group = proofMs < QUICK_PROOF_MS ? this.#find(row) : undefined;
+    const leastFull = group?.open.first;
+    if (group === undefined || leastFull === undefined) return false;
+    if (leased > BACKLOG_TASKS) return true;
+    return group.chunks.length >= SPREAD_SLOTS && leastFull.rows.length < EFFICIENT_CHUNK_SIZE;
+  }
+
+  #find(row: ReadyTask): Group | undefined {
+    const isRecent = this.#recent !== undefined && isSameGroup(row, this.#recent.rows[0] as ReadyTask);
+    if (!isRecent) this.#recent = this.#groups.get(groupOf(row));
+    return this.#recent;
   }
 
   /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */
@@ -173,11 +218,9 @@ export class ChunkPlan {
    * given, it selects the workers that may receive the task from those of the least full chunks.
    */
   join(row: ReadyTask, allow?: WorkerFilter): boolean {
-    const group = this.#groups.get(groupOf(row));
+    const group = this.#find(row);
     if (group === undefined || runsAlone(row)) return false;
-    const chunks = group.open.lowest(allow === undefined ? 1 : RETRY_CHUNKS_MAX);
-    const allowed = allow?.(chunks.map(({ worker }) => worker));
-    const chunk = chunks.find(({ worker }) => allowed === undefined || allowed.includes(worker));
+    const chunk = allow === undefined ? group.open.first : firstAllowed(group.open.lowest(RETRY_CHUNKS_MAX), allow);
     if (chunk === undefined) return false;
     this.#add(row, chunk, group);
     return true;
@@ -212,6 +255,7 @@ export class ChunkPlan {
       }
     }
     this.#groups.clear();
+    this.#recent = undefined;
     this.#tasks = 0;
     this.#ownerRoom.clear();
     this.#circuitRoom.clear();

@@ -1,5 +1,5 @@
 /** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
-import { WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
+import { WORKER_LEASES_BASE } from '../../common/rpc/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import {
@@ -12,7 +12,7 @@ import {
   type TaskSpec,
   type Worker,
 } from '../state/index.ts';
-import { chunkSize } from './chunks.ts';
+import { chunkSize, taskBytes, WORKER_TASK_BYTES_MAX } from './chunks.ts';
 import { CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
@@ -40,6 +40,7 @@ interface Observations {
   readonly cachedCircuits: Set<string>;
   loadedCircuits: Set<string>;
   hasProved: boolean;
+  listsChunks: boolean;
 }
 
 export class Fleet {
@@ -153,6 +154,12 @@ export class Fleet {
     this.touch(worker.id);
   }
 
+  /** Records that a worker lists its leases by chunk, and so can hold as many as its credit allows. */
+  recordListsChunks(worker: Worker): void {
+    this.#observed(worker).listsChunks = true;
+    this.touch(worker.id);
+  }
+
   /** Returns the digests of the circuits that a worker is known to have on its disk, and in its memory. */
   circuitsOf(worker: Worker): Pick<WorkerView, 'cachedCircuits' | 'loadedCircuits'> {
     return this.#observed(worker);
@@ -245,14 +252,15 @@ export class Fleet {
 
   #viewOf(worker: Worker): WorkerView {
     const { replica, catalog } = this.#options;
-    const { id, identity, invitation, slots, memoryBytes } = worker;
+    const { id, identity, invitation, slots, memoryBytes, chunkMax } = worker;
     const observed = this.#observed(worker);
     const load = loadOf(replica.state, id);
     const loadMax = loadMaxOf(replica.state, worker);
     const assignments = assignmentsOf(replica.state, id);
-    // Chunks that date from a time with fewer slots are longer than `chunkSize` now allows for.
-    const freeLeases = WORKER_LEASES_MAX - assignments.reduce((sum, { tasks }) => sum + tasks, 0);
-    const freeChunks = Math.floor(freeLeases / chunkSize(worker, 0));
+    const tasksMax = WORKER_LEASES_BASE + (observed.listsChunks ? (worker.credit ?? 0) : 0);
+    // Chunks that date from a time with fewer slots or more credit are longer than `chunkSize` now allows for.
+    const freeLeases = tasksMax - assignments.reduce((sum, { tasks }) => sum + tasks, 0);
+    const freeChunks = Math.floor(freeLeases / chunkSize({ slots, chunkMax, tasksMax }, 0));
     const isConnected = this.#isConnected(id);
     const view: WorkerView = {
       id,
@@ -265,7 +273,9 @@ export class Fleet {
       protocol: worker.protocol,
       softwareVersion: worker.softwareVersion,
       hasExternalProver: hasExternalProver(worker),
-      chunkMax: worker.chunkMax,
+      chunkMax,
+      tasksMax,
+      freeTaskBytes: WORKER_TASK_BYTES_MAX,
       taskKinds: worker.taskKinds,
       owners: worker.owners,
       cachedCircuits: observed.cachedCircuits,
@@ -288,8 +298,10 @@ export class Fleet {
     if (view.freeSlots === 0 && view.spareFor === undefined) return view;
     for (const { spec, tasks } of assignments) {
       if (spec.owner === view.spareFor) view.spareFor = undefined;
-      const cost = catalog.cached(spec.circuitDigest)?.cost;
-      if (cost !== undefined) addTasks(view, { circuitDigest: spec.circuitDigest, cost }, tasks);
+      const { circuitDigest } = spec;
+      const circuit = catalog.cached(circuitDigest);
+      view.freeTaskBytes -= tasks * taskBytes(spec, circuit);
+      if (circuit !== undefined) addTasks(view, { circuitDigest, cost: circuit.cost }, tasks);
     }
     return view;
   }
@@ -299,6 +311,7 @@ export class Fleet {
       cachedCircuits: new Set(worker.cachedCircuits),
       loadedCircuits: new Set<string>(),
       hasProved: false,
+      listsChunks: false,
     };
     this.#observations.set(worker, observed);
     return observed;

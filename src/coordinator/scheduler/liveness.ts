@@ -4,6 +4,7 @@ import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
   type CoordinatorState,
+  CREDIT_VERSION,
   isForgettable,
   isLastAttempt,
   type LeaseRef,
@@ -95,6 +96,18 @@ class GracePeriod {
   }
 }
 
+/** Groups the actions that differ only in the task. */
+function byChunk(actions: readonly LeaseAction[]): LeaseAction[][] {
+  const groups = new Map<string, LeaseAction[]>();
+  for (const action of actions) {
+    const key = `${action.lease.epoch} ${action.kind === 'send' ? '' : action.message}`;
+    const group = groups.get(key) ?? [];
+    group.push(action);
+    groups.set(key, group);
+  }
+  return [...groups.values()];
+}
+
 export interface LivenessMonitorOptions {
   readonly replica: Replica;
   readonly heartbeats: HeartbeatTable;
@@ -159,9 +172,8 @@ export class LivenessMonitor {
     if (mayExpire) this.#removeSilent(nowMs);
     // A silent worker and its leases time out together. Let its removal end the leases, so that the record of its end
     // counts their tasks.
-    for (const action of leases.sweep(nowMs, mayExpire)) {
-      if (!this.#removing.has(action.lease.workerId)) this.#execute(action);
-    }
+    const due = leases.sweep(nowMs, mayExpire).filter(({ lease }) => !this.#removing.has(lease.workerId));
+    for (const actions of byChunk(due)) this.#execute(actions);
   }
 
   /**
@@ -261,10 +273,18 @@ export class LivenessMonitor {
     this.#options.heartbeats.extendDeadlines(pausedMs, nowMs);
   }
 
-  #execute(action: LeaseAction): void {
+  /** Carries out the same action for one or more leases of an assignment. */
+  #execute(actions: readonly LeaseAction[]): void {
     const { replica, deliveries, channel, logger } = this.#options;
+    const [action] = actions as readonly [LeaseAction];
     const { lease } = action;
-    const fields = { worker_id: lease.workerId, attempt: lease.attempt, ...logFieldsIn(replica.state, lease.taskId) };
+    const leases = actions.map((each) => each.lease);
+    const fields = {
+      worker_id: lease.workerId,
+      attempt: lease.attempt,
+      task_ids: leases.length > 1 ? leases.map(({ taskId }) => taskId) : undefined,
+      ...logFieldsIn(replica.state, lease.taskId),
+    };
     if (action.kind === 'send') {
       if (action.sends > 0 && channel.isOpen(lease.workerId))
         logger.warn(fields, 'the worker has not acknowledged its assignment; sending the assignment again');
@@ -273,7 +293,9 @@ export class LivenessMonitor {
     }
     const { code, message } = action;
     logger.warn({ ...fields, code }, message);
-    void this.#propose({ kind: 'lease_expired', lease, code, message });
+    const sharesEntry = leases.length > 1 && replica.state.version >= CREDIT_VERSION;
+    if (sharesEntry) void this.#propose({ kind: 'chunk_expired', leases, code, message });
+    else for (const lease of leases) void this.#propose({ kind: 'lease_expired', lease, code, message });
   }
 
   /** Proposes a command. Never rejects: if the proposal fails, a later sweep proposes the command again. */

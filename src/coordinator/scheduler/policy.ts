@@ -62,6 +62,10 @@ export interface WorkerView {
   readonly hasExternalProver?: boolean;
   /** Maximum number of tasks in one assignment. */
   readonly chunkMax: number;
+  /** Maximum number of tasks in all assignments. */
+  readonly tasksMax: number;
+  /** The part of `WORKER_TASK_BYTES_MAX` that leased and planned tasks leave. Valid only if the worker has a free slot. */
+  freeTaskBytes: number;
   /** Kinds of task that the worker can prove. */
   readonly taskKinds: readonly string[];
   /** The only owners whose tasks the worker may receive. Absent for a shared worker. */

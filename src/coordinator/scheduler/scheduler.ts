@@ -30,7 +30,7 @@ import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import { isLive, isSameRequest, logFieldsOf, type RetryRule } from '../state/index.ts';
-import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
+import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes, taskBytes } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import { type Account, FairQueue } from './fair-queue.ts';
@@ -93,9 +93,9 @@ const SLOW_PASS_MS = 50;
 const PAUSE_MS_MAX = 1_000;
 /**
  * Number of proofs awaiting verification at which their owner gets no more slots. Further leases would only make the
- * replicated state larger, and keep the slots from other owners.
+ * replicated state larger, and keep the slots from other owners. At 10,000 proofs a second, it is a fifth of a second.
  */
-const UNVERIFIED_MAX = 1_024;
+const UNVERIFIED_MAX = 2_048;
 /** Maximum number of tasks that a pass collects before it leases them. */
 const PLANNED_MAX = 4_096;
 /** Minimum interval between two log messages about tasks with an unsupported payload. */
@@ -112,6 +112,8 @@ const OWNERS_PER_QUERY_MAX = 16;
  * of it.
  */
 export const RESULT_BYTES_MAX = 32 * 1024 * 1024;
+/** Minimum interval between two counts of those signals, unless an owner is held back. A count visits every task. */
+const RECOUNT_MS = 250;
 /** Maximum number of an owner's tasks that a pass skips. Its later tasks wait until some of those are leased. */
 export const SKIPPED_MAX = 4_096;
 /**
@@ -217,13 +219,14 @@ function countSkipped(scan: Scan, { failures }: ReadyTask): void {
 
 export class Scheduler {
   readonly counts: SchedulerCounts = { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 };
-  /** Whether the last pass that read the queue found an owner for which `hasRoom` is false. */
+  /** Whether the last pass found the outbox full, or an owner for which `hasRoom` is false. */
   isThrottled = false;
   readonly fair = new FairQueue();
   /** The tasks that have reserved a worker. A reservation outlasts the turn of the task's owner. */
   readonly reservations = new Reservations();
   /** An upper bound on each owner's public signals. It is counted again only when it is large, which is rare. */
   #results: SharedResource;
+  #countedMs = 0;
   readonly #options: SchedulerOptions;
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
   readonly #blocked = new FairCache<true>(BLOCKED_LIMITS);
@@ -286,7 +289,12 @@ export class Scheduler {
 
   /** Returns whether the leader can take more results of an owner. */
   hasRoom(owner: string): boolean {
-    return this.#results.hasRoom(owner) && this.#options.unverifiedOf(owner) < UNVERIFIED_MAX;
+    return this.#results.hasRoom(owner) && this.hasRoomToVerify(owner);
+  }
+
+  /** Returns whether the verifier keeps up with an owner's proofs. */
+  hasRoomToVerify(owner: string): boolean {
+    return this.#options.unverifiedOf(owner) < UNVERIFIED_MAX;
   }
 
   /** Schedules a pass that starts at the head of every owner's queue instead of at the saved scan positions. */
@@ -378,13 +386,15 @@ export class Scheduler {
 
   /** Runs one pass and returns the number of chunks leased. Simulations call this instead of `start`. */
   async runPass(): Promise<number> {
-    const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
+    const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase, now } = this.#options;
     const isOutboxFull = replica.state.outbox.size >= outboxMax;
+    if (isOutboxFull) this.isThrottled = true;
     if (!ownsDatabase() || isOutboxFull) return 0;
     if (!(await encryptionKey.isUsable())) return 0;
     const changedSlots = fleet.refresh();
     this.#unusableSlots = Math.max(0, this.#unusableSlots - changedSlots);
-    if (this.#results.used > RESULT_BYTES_MAX / 4) this.#results = this.#countResults();
+    const isCountDue = this.isThrottled || now() - this.#countedMs >= RECOUNT_MS;
+    if (isCountDue && this.#results.used > RESULT_BYTES_MAX / 4) this.#results = this.#countResults();
     if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
     const excluded = await this.#stillBlocked();
@@ -454,7 +464,7 @@ export class Scheduler {
   async #giveOutSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
     while (index.sharedFreeSlots > this.#unusableSlots && this.#mayContinue()) {
-      const [account] = this.fair.next(1);
+      const account = this.fair.first;
       if (account === undefined) {
         this.#unusableSlots = index.sharedFreeSlots;
         return;
@@ -599,7 +609,8 @@ export class Scheduler {
 
   /** Counts the public signals that the replicated state will hold if all leased tasks complete. */
   #countResults(): SharedResource {
-    const { replica, catalog } = this.#options;
+    const { replica, catalog, now } = this.#options;
+    this.#countedMs = now();
     const results = new SharedResource({ total: RESULT_BYTES_MAX, unit: 'bytes of public signals' });
     for (const task of replica.state.tasks.values()) {
       if (!('owner' in task.spec)) continue;
@@ -673,16 +684,22 @@ export class Scheduler {
    */
   #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): Placement {
     const { policy, fleet, speeds, now } = this.#options;
-    const task = taskViewOf(row, circuit);
+    const { plan } = pass;
     const isRetry = row.failures !== undefined;
-    const prefersJoining = !isRetry && fleet.index.freeSlots > 0 && pass.plan.isSpread(row, speeds.estimateMs(circuit));
-    const worker = prefersJoining ? undefined : this.#choose(task, row, pass);
+    const joinsFirst =
+      !isRetry &&
+      (fleet.index.freeSlots === 0 || plan.prefersJoining(row, speeds.estimateMs(circuit), account.unsettled));
+    if (joinsFirst && plan.join(row)) return this.#joined(account);
+
+    const task = taskViewOf(row, circuit);
+    const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);
       const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, row.circuitDigest)) : 1;
-      pass.plan.start(row, worker, size);
+      plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
+      worker.freeTaskBytes -= size * taskBytes(row, circuit);
       fleet.update(worker);
       if (isShared(worker)) this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       else this.fair.serveLimited(account);
@@ -692,12 +709,7 @@ export class Scheduler {
 
     const retryCandidates = (workers: readonly WorkerView[]) =>
       policy.candidates(task, [...workers, ...fleet.index.largest(task, 0)]);
-    const hasJoined = pass.plan.join(row, isRetry ? retryCandidates : undefined);
-    if (hasJoined) {
-      account.chunkRows += 2;
-      this.#lookahead.matched();
-      return 'planned';
-    }
+    if (plan.join(row, isRetry ? retryCandidates : undefined)) return this.#joined(account);
 
     const mayReserve = fleet.index.freeSlotsFor(task) > 0 || pass.reserved.has(row.id);
     if (!mayReserve) return 'waiting';
@@ -706,6 +718,13 @@ export class Scheduler {
     if (reserved !== undefined && isShared(reserved))
       this.#chargePlanned(account, chunkSize(reserved, proofMs) * proofMs, pass);
     return 'waiting';
+  }
+
+  /** Records that a task has joined a chunk, which makes it worthwhile to read further ahead. */
+  #joined(account: Account): Placement {
+    account.chunkRows += 2;
+    this.#lookahead.matched();
+    return 'planned';
   }
 
   /** Chooses a connected worker with a free slot, from the index's shortlist and the worker that the task reserved. */
@@ -783,10 +802,7 @@ export class Scheduler {
     const [first] = rows;
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
-    if (isShared(worker)) {
-      const account = pass.accounts.get(first.owner) as Account;
-      for (const { id } of rows) this.fair.chargeTask(account, id, estimatedMs);
-    }
+    this.fair.chargeTasks(pass.accounts.get(first.owner) as Account, rows, isShared(worker) ? estimatedMs : undefined);
     const fieldsOf = (row: ReadyTask) => ({
       worker_id: worker.id,
       ...logFieldsOf(row),
@@ -825,10 +841,11 @@ export class Scheduler {
       }
       this.counts.tasksAssigned += rows.length;
       // The preemptor may have reserved a worker for one of these tasks during the pass.
-      for (const { id } of rows) this.reservations.delete(id);
+      if (this.reservations.size > 0) for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');
+      const leasedAtMs = wallNow();
       for (const [i, row] of rows.entries()) {
-        if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', wallNow() - row.createdAt.getTime());
+        if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', leasedAtMs - row.createdAt.getTime());
         // Consecutive tasks of one request share a log line.
         if (isSameRequest(row, rows[i - 1])) continue;
         logger.info({ circuit: row.circuitId, ...fieldsOf(row), attempt: row.attempt + 1 }, 'task leased');

@@ -16,9 +16,12 @@ import {
   type ReportFailureRequest,
   type SendReportsRequest,
   type SendReportsResponse,
+  SMALL_REPORT_BYTES_MAX,
   type StartTaskRequest,
+  setServerWindow,
   type TaskProof,
   toErrorDetail,
+  WIDE_WINDOW_BYTES,
 } from '../../common/rpc/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { encodeChunk } from './artifact-sender.ts';
@@ -41,31 +44,42 @@ export interface ReportHandlers {
 
 export interface ReportStreamsOptions {
   readonly reports: ReportHandlers;
+  /** Returns whether the verifier keeps up with the owner of a report's proofs. */
+  readonly hasRoom?: (report: ReportCompletionRequest) => boolean;
   /** Authenticates a call, and throws if its credentials are invalid. */
   readonly callerOf: (call: Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext'>) => Caller;
   /** Logs and counts an error, and converts it to a gRPC error. */
   readonly recordError: (method: string, thrown: unknown) => Error;
 }
 
+/** A report, with the size of the message if its fields are views of that. */
+type DecodedReport = SendReportsRequest & { readonly bytes?: number };
 type ReportsCall = ServerDuplexStream<SendReportsRequest, SendReportsResponse>;
 
 /** Number of unanswered reports at which the coordinator pauses reading from a stream. */
 const IN_FLIGHT_MAX = 256;
 /** Number of proofs in one message that count as one report towards `IN_FLIGHT_MAX`. */
-const PROOFS_PER_REPORT = 4;
+const PROOFS_PER_REPORT = 16;
+/** Size of a message that counts as one report. */
+const BYTES_PER_REPORT = 16 * 1024;
 /** Number of public signals that count as one report. Each decoded signal is an object, even if it is empty. */
 const SIGNALS_PER_REPORT = 512;
 
 /** Returns what a report counts towards `IN_FLIGHT_MAX`, which stands for the memory that it holds until its response. */
-function weightOf({ report }: SendReportsRequest): number {
-  if (report?.$case !== 'completion') return 1;
-  const { proofs } = report.value;
+function weightOf({ report, bytes = 0 }: DecodedReport): number {
+  const proofs = report?.$case === 'completion' ? report.value.proofs : [];
   const signals = proofs.reduce((sum, { publicSignals }) => sum + publicSignals.length, 0);
-  return Math.ceil(Math.max(1, proofs.length / PROOFS_PER_REPORT, signals / SIGNALS_PER_REPORT));
+  return Math.ceil(
+    Math.max(1, proofs.length / PROOFS_PER_REPORT, signals / SIGNALS_PER_REPORT, bytes / BYTES_PER_REPORT),
+  );
 }
 
+/** A wide window lets a caller fill more of the leader's memory, so only a worker that proves chunks gets one. */
+const acceptsSeveralProofs = ({ report }: SendReportsRequest, { error, rejected }: SendReportsResponse): boolean =>
+  report?.$case === 'completion' && error === undefined && report.value.proofs.length - rejected.length > 1;
+
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {
-  const { reports, callerOf, recordError } = options;
+  const { reports, hasRoom, callerOf, recordError } = options;
 
   function detailOf(kind: keyof ReportHandlers, thrown: unknown): ErrorDetail {
     recordError(reports[kind].method, thrown);
@@ -95,7 +109,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
           await reports.start.respond(caller, report.value);
           return done;
         case 'completion':
-          return { ...done, rejected: await complete(caller, report.value) };
+          return { hasRoom: hasRoom?.(report.value), ...done, rejected: await complete(caller, report.value) };
         case 'failure':
           return { ...done, ...(await reports.failure.respond(caller, report.value)) };
       }
@@ -125,6 +139,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
       inFlight += weight;
       if (inFlight >= IN_FLIGHT_MAX) call.pause();
       void respond(caller, request).then((response) => {
+        if (acceptsSeveralProofs(request, response)) setServerWindow(call, WIDE_WINDOW_BYTES);
         if (call.cancelled) onWritten();
         else call.write(response, onWritten);
       });
@@ -138,7 +153,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
 
 const BACKEND_CHARS_MAX = 32;
 /** Size limit of a report of one proof, with two bytes of framing for each public signal. */
-const LARGE_REPORT_BYTES_MAX = REPORT_BYTES_MAX + (ELEMENT_BYTES + 2) * PUBLIC_SIGNALS_MAX;
+const LARGE_REPORT_BYTES_MAX = SMALL_REPORT_BYTES_MAX + (ELEMENT_BYTES + 2) * PUBLIC_SIGNALS_MAX;
 
 const { sendReports } = CoordinatorServiceService;
 
@@ -151,15 +166,16 @@ export const WorkerServiceDefinition = {
 
 /**
  * Decodes a report. A message of empty fields takes a hundred times its size once decoded, so only a report of one proof
- * may exceed `REPORT_BYTES_MAX`. For any other, this function throws, and gRPC ends the stream.
+ * may exceed `REPORT_BYTES_MAX`, and only proofs `SMALL_REPORT_BYTES_MAX`. Otherwise this function throws, and gRPC ends the
+ * stream.
  */
-function decodeReport(bytes: Buffer): SendReportsRequest {
+function decodeReport(bytes: Buffer): DecodedReport {
   if (bytes.length > LARGE_REPORT_BYTES_MAX) throw new RangeError(`a report exceeds ${LARGE_REPORT_BYTES_MAX} bytes`);
-  const request = sendReports.requestDeserialize(bytes);
-  if (bytes.length <= REPORT_BYTES_MAX) return request;
-  const { number, report } = request;
+  const { number, report } = sendReports.requestDeserialize(bytes);
   const { proofs, timings } = report?.$case === 'completion' ? report.value : { proofs: [] };
-  if (proofs.length !== 1) throw new RangeError(`only a report of one proof may exceed ${REPORT_BYTES_MAX} bytes`);
+  const bytesMax = proofs.length > 1 ? REPORT_BYTES_MAX : SMALL_REPORT_BYTES_MAX;
+  if (bytes.length <= bytesMax) return { number, report, bytes: bytes.length };
+  if (proofs.length !== 1) throw new RangeError(`only a report of one proof may exceed ${bytesMax} bytes`);
   const [proof] = proofs as [TaskProof];
   if (proof.publicSignals.length > PUBLIC_SIGNALS_MAX)
     throw new RangeError(`a proof has more than ${PUBLIC_SIGNALS_MAX} public signals`);

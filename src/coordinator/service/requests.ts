@@ -10,8 +10,10 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import {
+  CHUNK_SIZE_MAX,
   type CircuitPreparation,
   FIRST_WORKER_PROTOCOL,
+  type HeldChunks,
   type Lease,
   type RegisterWorkerRequest,
   RemoteError,
@@ -29,7 +31,8 @@ const TEXT_CHARS_MAX = 128;
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 const BACKENDS_MAX = 8;
 const TASK_KINDS_MAX = 16;
-const LEASES_MAX = 1_024;
+/** Limit on the leases, or on the chunks, that a registration or heartbeat lists. */
+const HELD_MAX = 1_024;
 
 function rejectField(field: string, problem: string, code: ErrorCode = 'invalid_request'): never {
   throw new ZkraftError(code, `${field} ${problem}`, { field });
@@ -70,8 +73,7 @@ export function checkLease(lease: Lease | undefined, field = 'lease'): LeaseRef 
 }
 
 export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRef[] {
-  if (leases.length > LEASES_MAX)
-    rejectField('held_leases', `has ${leases.length} entries; the limit is ${LEASES_MAX}`);
+  if (leases.length > HELD_MAX) rejectField('held_leases', `has ${leases.length} entries; the limit is ${HELD_MAX}`);
   return leases.map((lease, i) => {
     const checked = checkLease(lease, `held_leases[${i}]`);
     if (checked.workerId !== workerId)
@@ -80,10 +82,17 @@ export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRe
   });
 }
 
+/** Returns the number of tasks that the worker holds, by epoch. */
+export function checkChunks({ chunks }: HeldChunks): Map<number, number> {
+  if (chunks.length > HELD_MAX) rejectField('held_chunks', `has ${chunks.length} entries; the limit is ${HELD_MAX}`);
+  return new Map(chunks.map(({ epoch, tasks }, i) => [checkCount(epoch, `held_chunks[${i}].epoch`), tasks]));
+}
+
 /** Checks a completion report. The caller is authorised once, for the worker that the first lease names. */
 export function checkCompletion({ proofs }: ReportCompletionRequest): TaskProof[] {
   const first = proofs[0]?.lease;
   if (first === undefined) rejectField('proofs[0].lease', 'is missing');
+  if (proofs.length > CHUNK_SIZE_MAX) rejectField('proofs', `must have at most ${CHUNK_SIZE_MAX} entries`);
   const taskIds = new Set<string>();
   for (const [i, { lease }] of proofs.entries()) {
     const isSameAssignment = lease?.workerId === first.workerId && lease.epoch === first.epoch;

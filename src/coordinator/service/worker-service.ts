@@ -7,6 +7,7 @@
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
 import { fromHex, type Logger, type WorkerAdvice, type WorkerFigures, ZkraftError } from '../../common/index.ts';
 import {
+  type ChunkRemainders,
   type CoordinatorServiceServer,
   type Lease,
   type ListCircuitsResponse,
@@ -15,6 +16,7 @@ import {
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
+  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendHeartbeatRequest,
   type SendHeartbeatResponse,
@@ -31,11 +33,14 @@ import type { Rollouts } from '../rollouts.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler } from '../scheduler/index.ts';
 import {
   allowedSlots,
+  CREDIT_VERSION,
   isQuarantined,
   type LeaseRef,
+  liveLease,
   mayAct,
   sameLease,
   tasksOf,
+  tasksSharingEpoch,
   taskUnder,
   type Worker,
 } from '../state/index.ts';
@@ -46,6 +51,7 @@ import { createReportStreams, type Handler, type ReportHandlers } from './report
 import type { Reports } from './reports.ts';
 import { asRetryable } from './reports.ts';
 import {
+  checkChunks,
   checkCount,
   checkLease,
   checkLeases,
@@ -209,9 +215,38 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     return { method, respond };
   }
 
-  /** Counts a report on a stale lease as a call, because rejecting it needs a quorum. */
-  function countIfStale({ state }: Replica, lease: Lease | undefined, account: string): void {
-    if (taskUnder(state, checkLease(lease)) === undefined) limits.spend('calls', account);
+  /**
+   * Counts a report on a stale lease as a call, because rejecting it needs a quorum. A worker with credit has more reports
+   * in flight, which an election or a cancelled job makes stale at once.
+   */
+  function countIfStale({ state }: Replica, reported: Lease | undefined, { account, keyHash }: Caller): void {
+    const lease = checkLease(reported);
+    if (taskUnder(state, lease) !== undefined) return;
+    const worker = state.workers.get(lease.workerId);
+    const credit = worker !== undefined && mayAct(worker, keyHash) ? (worker.credit ?? 0) : 0;
+    if (!limits.trySpend('late reports', account, credit)) limits.spend('calls', account);
+  }
+
+  /** Renews the listed assignments, and returns the live tasks of those that have fewer than the worker holds. */
+  function renewChunks(
+    { replica, leases }: LeaderContext,
+    workerId: string,
+    held: ReadonlyMap<number, number>,
+  ): ChunkRemainders {
+    const nowMs = now();
+    const chunks: ChunkRemainders['chunks'] = [];
+    for (const [epoch, heldTasks] of held) {
+      const live = tasksSharingEpoch(replica.state, { workerId, epoch });
+      for (const task of live) leases.renew(liveLease(task) as LeaseRef, nowMs);
+      if (live.length < heldTasks) chunks.push({ epoch: BigInt(epoch), taskIds: live.map(({ spec }) => spec.id) });
+    }
+    return { chunks };
+  }
+
+  function hasRoom({ proofs }: ReportCompletionRequest): boolean {
+    const leader = options.leader();
+    const spec = leader?.replica.state.tasks.get(proofs[0]?.lease?.taskId ?? '')?.spec;
+    return spec !== undefined && 'owner' in spec && leader?.scheduler.hasRoomToVerify(spec.owner) === true;
   }
 
   /** Wraps the handler of a report on one lease. */
@@ -222,9 +257,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     return handler(
       method,
       (request) => request.lease?.workerId,
-      ({ replica, reports }, request, { keyHash, account }) => {
-        countIfStale(replica, request.lease, account);
-        return handle(reports, request, keyHash);
+      ({ replica, reports }, request, caller) => {
+        countIfStale(replica, request.lease, caller);
+        return handle(reports, request, caller.keyHash);
       },
     );
   }
@@ -264,6 +299,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const { replica } = leader;
     const { keyHash } = caller;
     const command = checkRegistration(request, { keyHash, ...identify(replica.state, caller, request.workerId) });
+    const chunks = request.heldChunks && checkChunks(request.heldChunks);
     const { id, identity } = command.worker;
     requireNotQuarantined(replica, id, identity);
     requireKey(replica.state.workers.get(id), keyHash);
@@ -291,14 +327,20 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const unsent = leader.leases.undelivered(tasksOf(replica.state, id), 0).filter((lease) => !isListed(lease));
     const hasJoined = caller.joinedId !== undefined;
     const origin = { processNonce: request.processNonce?.toString(), ...restartOf(replica, request) };
-    const held = [...command.held, ...unsent];
-    const { index, events } = await replica.propose({ ...command, hasJoined, ...origin, held });
+    const heldEpochs = new Set([...(chunks?.keys() ?? []), ...unsent.map(({ epoch }) => epoch)]);
+    // Before `CREDIT_VERSION`, no worker has more leases than it can list one by one.
+    const holdings =
+      replica.state.version < CREDIT_VERSION
+        ? { held: [...command.held, ...unsent] }
+        : { held: chunks === undefined ? command.held : [], heldEpochs: [...heldEpochs] };
+    const { index, events } = await replica.propose({ ...command, hasJoined, ...origin, ...holdings });
     const [event] = events;
     // A concurrent registration with a different key was committed first.
     if (event?.kind === 'worker_refused') throw workerIdTaken(id);
-    const kept = event?.kind === 'worker_added' ? event.kept.filter(isListed) : [];
+    const kept = event?.kind === 'worker_added' && chunks === undefined ? event.kept.filter(isListed) : [];
     for (const lease of kept) leader.leases.renew(lease, now());
     const worker = replica.state.workers.get(id);
+    if (worker?.sessionId === index && chunks !== undefined) leader.fleet.recordListsChunks(worker);
     const nonce = request.processNonce;
     if (worker?.sessionId === index && nonce !== undefined) processes.set(worker, { nonce, term: replica.term });
     leader.status.recordUsage(id, readUsage(request.usage));
@@ -310,6 +352,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       heartbeatIntervalMs: BigInt(options.heartbeatIntervalMs),
       clusterId,
       keep: kept.map(toWire),
+      remainders: chunks && renewChunks(leader, id, chunks),
       condition: conditionFor(leader, id),
       followerAddresses: followerAddresses(replica),
     };
@@ -323,6 +366,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const { replica } = leader;
     const worker = requireSession(leader, request.workerId, request.sessionId, keyHash);
     const held = checkLeases(request.heldLeases, worker.id);
+    const chunks = request.heldChunks && checkChunks(request.heldChunks);
     leader.heartbeats.seen(worker.id, now());
     leader.fleet.recordLoaded(worker, checkLoadedCircuits(request.loadedCircuits));
     leader.status.recordUsage(worker.id, readUsage(request.usage));
@@ -334,6 +378,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);
       else leader.leases.renew(lease, now());
     }
+    const remainders = chunks && renewChunks(leader, worker.id, chunks);
     if (request.draining && !worker.draining) {
       limits.spend('Raft entries', account);
       await replica.propose({ kind: 'worker_state', workerId: worker.id, to: 'draining' });
@@ -348,10 +393,11 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     }
     // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about
     // leases that its successor granted.
-    if (drop.length > 0) await replica.log.readIndex();
+    if (drop.length > 0 || remainders?.chunks.length) await replica.log.readIndex();
     return {
       term: replica.term,
       drop: drop.map(toWire),
+      remainders,
       followerAddresses: followerAddresses(replica),
       condition: conditionFor(leader, worker.id),
       preloads,
@@ -436,7 +482,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
         const { proofs } = request;
         const { replica, reports } = requireLeading();
         requireWorkerId(replica.state, caller, proofs[0]?.lease?.workerId);
-        for (const { lease } of proofs) countIfStale(replica, lease, caller.account);
+        for (const { lease } of proofs) countIfStale(replica, lease, caller);
         const rejections = await reports.complete(request, caller.keyHash);
         metrics.add('coordinator_rpc_total', { method: this.method, code: 'ok' }, proofs.length - rejections.size);
         return rejections;
@@ -460,7 +506,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     watchLeader: (call, callback) => unary({ method: 'WatchLeader', respond: () => watchLeader(call) })(call, callback),
     listCircuits: unary(handler('ListCircuits', () => undefined, listCircuits)),
     receiveTasks,
-    sendReports: createReportStreams({ reports, callerOf, recordError }),
+    sendReports: createReportStreams({ reports, hasRoom, callerOf, recordError }),
     fetchArtifact,
   };
 }

@@ -41,6 +41,7 @@ import {
   type StateEvent,
   setWorker,
   type Task,
+  type TaskError,
   type TaskSpec,
   tasksOf,
   tasksSharingEpoch,
@@ -50,6 +51,7 @@ import {
 } from './model.ts';
 import { ensureStanding } from './standings.ts';
 import {
+  CREDIT_VERSION,
   checkStateVersion,
   DEATHS_VERSION,
   STATE_VERSIONS,
@@ -63,6 +65,8 @@ import {
  * occasional hardware errors.
  */
 export const BAD_PROOFS_MAX = 3;
+/** Limit on `Worker.credit`. With the 980 tasks that every worker may hold, it gives 16,384. */
+const CREDIT_MAX = 15_404;
 const MESSAGE_CHARS_MAX = 500;
 /** Limit on `FailureHistory.excused`, so that a permanent infrastructure fault eventually fails the task. */
 export const EXCUSED_ATTEMPTS_MAX = 20;
@@ -155,7 +159,9 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, INPUT_LOST, index);
     }
     case 'lease_expired':
-      return expire(state, command, index);
+      return expire(state, command.lease, command, index);
+    case 'chunk_expired':
+      return command.leases.flatMap((lease) => expire(state, lease, command, index));
     case 'task_returned':
       return requeue(state, command.lease, RETURNED, index);
     case 'tasks_preempted':
@@ -195,18 +201,20 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   // A worker could otherwise exceed its limit on tasks by keeping one long chunk and getting more slots for short ones.
   const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.chunkMax !== worker.chunkMax;
   const held = new Set(isResized ? [] : command.held.map((lease) => taskUnder(state, lease)));
+  const heldEpochs = new Set(isResized || state.version < CREDIT_VERSION ? [] : command.heldEpochs);
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   const hasRestarted = before !== undefined && before.sessionId === command.endedSessionId;
   const end = hasRestarted ? describeEnd(state, before, command.hasStopped) : undefined;
   const processNonce = state.version >= DEATHS_VERSION ? command.processNonce : undefined;
   const added: Worker = { ...worker, sessionId: index, draining: false, ...(processNonce && { processNonce }) };
+  if (before?.credit !== undefined) added.credit = before.credit;
   setWorker(state, worker.id, added);
   const kept: LeaseRef[] = [];
   const epochs = new Set<number>();
   const events: StateEvent[] = [];
   for (const task of tasksOf(state, worker.id)) {
     const lease = liveLease(task);
-    const holds = lease !== undefined && held.has(task);
+    const holds = lease !== undefined && (heldEpochs.has(lease.epoch) || held.has(task));
     const hasSlot = holds && (epochs.size < loadMaxOf(state, worker) || epochs.has(lease.epoch));
     if (hasSlot) {
       kept.push(lease);
@@ -310,21 +318,11 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     seen.add(id);
   }
   return items.map(({ id, requestId, traceId, payload, inputBytes, attempt, failures }) => {
-    const task = newTask(
-      {
-        id,
-        requestId,
-        owner,
-        ...(isDedicated && { isDedicated }),
-        circuitId,
-        circuitDigest,
-        payload,
-        inputBytes,
-        ...traceOf(state, traceId),
-      },
-      retry,
-      attempt,
-    );
+    // A spread among the fields would be slow, but a snapshot must have them in this order.
+    const spec: TaskSpec = isDedicated
+      ? { id, requestId, owner, isDedicated, circuitId, circuitDigest, payload, inputBytes }
+      : { id, requestId, owner, circuitId, circuitDigest, payload, inputBytes };
+    const task = newTask(Object.assign(spec, traceOf(state, traceId)), retry, attempt);
     if (failures !== undefined) task.failures = failures;
     return grant(state, task, workerId, index);
   });
@@ -379,6 +377,7 @@ function complete(
   const task = taskUnder(state, lease);
   if (task === undefined) return stale(state, lease.taskId);
   dropLease(state, task);
+  addCredit(state, lease.workerId, 1);
   task.phase = 'completed';
   task.startedAtMs ??= task.assignedAtMs;
   task.completedAtMs = state.nowMs;
@@ -391,8 +390,7 @@ function complete(
   return { kind: 'completed', lease, circuitDigest: task.spec.circuitDigest };
 }
 
-function expire(state: CoordinatorState, command: CommandOf<'lease_expired'>, index: number): StateEvent[] {
-  const { lease, code, message } = command;
+function expire(state: CoordinatorState, lease: LeaseRef, { code, message }: TaskError, index: number): StateEvent[] {
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
   return endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
@@ -430,6 +428,7 @@ function requeue(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
     const worker = state.workers.get(lease.workerId) as Worker;
     worker.draining = true;
     worker.tasksReturned = (worker.tasksReturned ?? 0) + 1;
+    addCredit(state, lease.workerId, -1);
   }
   dropLease(state, task);
   task.phase = 'pending';
@@ -506,11 +505,18 @@ function endLease(state: CoordinatorState, task: Task, cause: Cause, index: numb
   const lease = liveLease(task);
   if (lease === undefined) return [];
   dropLease(state, task);
+  addCredit(state, lease.workerId, -1);
   const message = plainText(cause.message);
   const worker = state.workers.get(lease.workerId);
   const outcome = settleFailure(task, { ...cause, message }, state, worker);
   touch(state, lease.taskId, index);
   return [{ kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported }, outcome];
+}
+
+function addCredit(state: CoordinatorState, workerId: string, tasks: number): void {
+  const worker = state.workers.get(workerId);
+  if (worker === undefined || state.version < CREDIT_VERSION) return;
+  worker.credit = Math.max(0, Math.min(CREDIT_MAX, (worker.credit ?? 0) + tasks));
 }
 
 function endAllLeases(state: CoordinatorState, workerId: string, message: string, index: number): StateEvent[] {
@@ -591,11 +597,10 @@ function touch(state: CoordinatorState, taskId: string, index: number): void {
 }
 
 export function holdLease(state: CoordinatorState, workerId: string, taskId: string, epoch: number): void {
-  const held = state.leases.get(workerId) ?? new Map<number, Set<string>>();
-  const chunk = held.get(epoch) ?? new Set<string>();
-  chunk.add(taskId);
-  held.set(epoch, chunk);
-  state.leases.set(workerId, held);
+  const held = state.leases.get(workerId);
+  const chunk = held?.get(epoch);
+  if (chunk !== undefined) chunk.add(taskId);
+  else state.leases.set(workerId, (held ?? new Map<number, Set<string>>()).set(epoch, new Set([taskId])));
 }
 
 function dropLease(state: CoordinatorState, task: Task): void {

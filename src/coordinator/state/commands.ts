@@ -30,9 +30,14 @@ export interface ChunkResult extends Pick<LeaseRef, 'taskId' | 'attempt'> {
 export type CommandBody =
   | {
       readonly kind: 'worker_added';
-      readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'tasksReturned' | 'owners' | 'processNonce' | 'lastEnd'>;
+      readonly worker: Omit<
+        Worker,
+        'sessionId' | 'draining' | 'tasksReturned' | 'owners' | 'processNonce' | 'lastEnd' | 'credit'
+      >;
       /** Leases that the worker claims to hold or has yet to receive. Applying the command expires its other leases. */
       readonly held: readonly LeaseRef[];
+      /** Epochs of the assignments all of whose leases count as held. Ignored before `CREDIT_VERSION`. */
+      readonly heldEpochs?: readonly number[] | undefined;
       /** Whether the worker presented a certificate from a join. */
       readonly hasJoined?: boolean;
       /** The worker's previous session, if the leader knows that another process opened it. */
@@ -122,6 +127,13 @@ export type CommandBody =
   /** Final failure of a leased task whose private input is corrupt or is missing from the database. */
   | { readonly kind: 'input_lost'; readonly lease: LeaseRef }
   | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
+  /** Expiry of several leases of one assignment, for the same cause. */
+  | {
+      readonly kind: 'chunk_expired';
+      readonly leases: readonly LeaseRef[];
+      readonly code: string;
+      readonly message: string;
+    }
   /** Return of a task by a worker that is stopping. It uses no attempt, and the worker becomes `draining`. */
   | { readonly kind: 'task_returned'; readonly lease: LeaseRef }
   /**
@@ -195,6 +207,8 @@ const isLease = (value: unknown): boolean =>
   isCount(value.attempt) &&
   isCount(value.epoch);
 
+const isLeases = (value: unknown): boolean => Array.isArray(value) && value.every(isLease);
+
 const isFault = (value: unknown): boolean => FAULTS.some((fault) => fault === value);
 
 const isFailure = (value: unknown): boolean =>
@@ -236,7 +250,7 @@ const isPool = (value: unknown): boolean =>
 const WORKER_STATES: readonly unknown[] = ['draining', 'drained', 'quarantined', 'released'];
 
 const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
-  worker_added: ({ worker, held, processNonce = '' }) =>
+  worker_added: ({ worker, held, heldEpochs = [], processNonce = '' }) =>
     isString(processNonce) &&
     isRecord(worker) &&
     isString(worker.id) &&
@@ -253,8 +267,9 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(worker.keyHash) &&
     isCount(worker.chunkMax) &&
     isStringArray(worker.taskKinds) &&
-    Array.isArray(held) &&
-    held.every(isLease),
+    isLeases(held) &&
+    Array.isArray(heldEpochs) &&
+    heldEpochs.every(isCount),
   worker_removed: ({ workerId, sessionId, reason }) => isString(workerId) && isCount(sessionId) && isString(reason),
   worker_resized: ({ workerId, sessionId, slots }) =>
     isString(workerId) && isCount(sessionId) && isCount(slots) && slots !== 0,
@@ -299,7 +314,8 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   task_returned: ({ lease }) => isLease(lease),
   input_lost: ({ lease }) => isLease(lease),
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
-  tasks_preempted: ({ leases }) => Array.isArray(leases) && leases.every(isLease),
+  chunk_expired: ({ leases, code, message }) => isLeases(leases) && isString(code) && isString(message),
+  tasks_preempted: ({ leases }) => isLeases(leases),
   task_cancelled: ({ taskId, requestId, traceId = '', attempt, reason }) =>
     isString(taskId) && isString(requestId) && isString(traceId) && isCount(attempt) && isString(reason),
   task_orphaned: ({ taskId, requestId, traceId = '', retry, attempt }) =>

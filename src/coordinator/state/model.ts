@@ -146,6 +146,11 @@ export interface Worker {
   draining: boolean;
   /** Number of tasks that the worker has returned because it is stopping. Absent if there are none. */
   tasksReturned?: number;
+  /**
+   * The number of tasks that the worker may hold beyond the first 980. Each accepted proof adds one, and each lease that
+   * the worker fails, loses or returns takes one. Absent until it first changes.
+   */
+  credit?: number;
   /** The random number, in decimal, of the process that opened the session. */
   readonly processNonce?: string;
   /** The last end of a worker that has returned. */
@@ -368,7 +373,9 @@ export function tasksSharingEpoch(
   state: CoordinatorState,
   { workerId, epoch }: Pick<LeaseRef, 'workerId' | 'epoch'>,
 ): LiveTask[] {
-  return [...(state.leases.get(workerId)?.get(epoch) ?? [])].map((id) => state.tasks.get(id) as LiveTask);
+  const tasks: LiveTask[] = [];
+  for (const id of state.leases.get(workerId)?.get(epoch) ?? []) tasks.push(state.tasks.get(id) as LiveTask);
+  return tasks;
 }
 
 /** Returns the tasks that are leased to a worker. */
@@ -376,14 +383,17 @@ export const tasksOf = (state: CoordinatorState, workerId: string): LiveTask[] =
   [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((epoch) => tasksSharingEpoch(state, { workerId, epoch }));
 
 /** Returns the epoch, the first task and the number of tasks that are still leased, for each of a worker's assignments. */
-export const assignmentsOf = (
+export function assignmentsOf(
   state: CoordinatorState,
   workerId: string,
-): { epoch: number; spec: TaskSpec; tasks: number }[] =>
-  [...(state.leases.get(workerId) ?? [])].map(([epoch, ids]) => {
-    const [first = ''] = ids;
-    return { epoch, spec: (state.tasks.get(first) as LiveTask).spec, tasks: ids.size };
+): { epoch: number; spec: TaskSpec; tasks: number }[] {
+  const assignments: ReturnType<typeof assignmentsOf> = [];
+  state.leases.get(workerId)?.forEach((ids, epoch) => {
+    const first = ids.values().next().value as string;
+    assignments.push({ epoch, spec: (state.tasks.get(first) as LiveTask).spec, tasks: ids.size });
   });
+  return assignments;
+}
 
 /** Returns the tasks that are leased to any worker, in the order of their assignments. */
 export const leasedTasks = (state: CoordinatorState): LiveTask[] => [...state.tasks.values()].filter(isLive);

@@ -108,6 +108,6 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
     if (isLive(task) && workerId !== null && epoch !== null) holdLease(state, workerId, task.spec.id, epoch);
   }
   for (const [id, index] of json.outbox) state.outbox.set(id, index);
-  state.history.push(...json.history);
+  for (const record of json.history) state.history.push(record);
   return state;
 }

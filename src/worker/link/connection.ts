@@ -37,9 +37,11 @@ import {
   type SendHeartbeatResponse,
   type SendReportsRequest,
   type SendReportsResponse,
+  setClientWindow,
   type TaskProof,
   type WatchLeaderRequest,
   type WatchLeaderResponse,
+  WIDE_WINDOW_BYTES,
   WORKER_KEY_HEADER,
 } from '../../common/rpc/index.ts';
 
@@ -62,6 +64,14 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
  * larger window would delay assignments and heartbeats on a slow link, because they queue behind a download's data.
  */
 const WINDOW_BYTES = 512 * 1024;
+/** An assignment with more tasks than this shows that proofs are quick. It widens the window until the next download. */
+const QUICK_CHUNK_TASKS = 16;
+
+/**
+ * Limits on `Connection.proofsInFlightMax`. The first does not flood a new leader. The second allows 5,000 proofs a second
+ * with a response after 0.75 s, and with one more report is within a worker's share of the verification queue.
+ */
+export const PROOFS_IN_FLIGHT = { min: 240, max: 3_840 };
 
 /** Error codes that close the connection: the coordinator is not the leader, or does not know the session. */
 const CLOSING_CODES = new Set(['not_leader', 'unknown_worker']);
@@ -88,6 +98,10 @@ export class Connection {
   readonly ended: Promise<RemoteError>;
   /** Session ID from the registration response. The caller of `register` sets this field. */
   sessionId = 0n;
+  /** Whether the leader knows `held_chunks`, and has the limits that come with it. The caller of `register` sets this too. */
+  takesChunks = false;
+  /** The number of proofs that may await a response. It follows what the leader says about its queue, as in TCP. */
+  proofsInFlightMax = PROOFS_IN_FLIGHT.min;
   readonly #workerId: string;
   readonly #token: string | undefined;
   readonly #key: string;
@@ -95,6 +109,8 @@ export class Connection {
   readonly #channel: ProxiedChannel;
   readonly #cancels = new Set<() => void>();
   readonly #reports = new ReportStream(() => this.#client.sendReports(this.#metadata()));
+  #downloads = 0;
+  #isWide = false;
   #closeReason: RemoteError | undefined;
   #resolveEnded: (error: RemoteError) => void = () => undefined;
 
@@ -165,7 +181,9 @@ export class Connection {
 
   /** Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
   async reportCompletion(proofs: TaskProof[], times?: ReportTimes): Promise<Map<number, RemoteError>> {
-    const { rejected } = await this.#report({ $case: 'completion', value: { proofs, ...times } }, REPORT_MS);
+    const { rejected, hasRoom } = await this.#report({ $case: 'completion', value: { proofs, ...times } }, REPORT_MS);
+    const wanted = hasRoom ? this.proofsInFlightMax + proofs.length : this.proofsInFlightMax / 2;
+    this.proofsInFlightMax = Math.max(PROOFS_IN_FLIGHT.min, Math.min(PROOFS_IN_FLIGHT.max, wanted));
     const errors = new Map<number, RemoteError>();
     for (const { position, error } of rejected) {
       if (error !== undefined) errors.set(position, this.#handleError(fromErrorDetail(error)));
@@ -184,7 +202,11 @@ export class Connection {
   receiveTasks(onMessage: (message: ReceiveTasksResponse) => void): void {
     const stream = this.#client.receiveTasks({ workerId: this.#workerId, sessionId: this.sessionId }, this.#metadata());
     this.#track(stream);
-    stream.on('data', onMessage);
+    stream.on('data', (message: ReceiveTasksResponse) => {
+      const isQuick = message.event?.$case === 'assignment' && message.event.value.items.length > QUICK_CHUNK_TASKS;
+      if (isQuick && this.#downloads === 0) this.#setWindow(true);
+      onMessage(message);
+    });
     stream.on('error', (error) => this.end(this.#channel.errorOf(error)));
     stream.on('end', () =>
       this.end(new RemoteError('coordinator_unavailable', 'the coordinator closed the task stream')),
@@ -194,20 +216,28 @@ export class Connection {
   /** Yields the blob's chunks, starting at byte `offset`. Throws a `RemoteError` if the stream fails. */
   async *fetchArtifact(digestHex: string, offset: number): AsyncGenerator<FetchArtifactResponse> {
     if (this.#closeReason !== undefined) throw this.#closeReason;
+    this.#setWindow(false);
     const stream = this.#client.fetchArtifact(
       { workerId: this.#workerId, digest: fromHex(digestHex), offset: BigInt(offset) },
       this.#metadata(),
       { deadline: Date.now() + FETCH_MS },
     );
     const untrack = this.#track(stream);
+    this.#downloads += 1;
     try {
       yield* withRoomForBuffers<FetchArtifactResponse>(stream);
     } catch (error) {
       throw this.#handleError(error);
     } finally {
+      this.#downloads -= 1;
       untrack();
       stream.cancel();
     }
+  }
+
+  #setWindow(isWide: boolean): void {
+    if (isWide !== this.#isWide) setClientWindow(this.#client, isWide ? WIDE_WINDOW_BYTES : WINDOW_BYTES);
+    this.#isWide = isWide;
   }
 
   #track(stream: ClientReadableStream<unknown>): () => void {

@@ -49,6 +49,7 @@ import {
   type Fault,
   shortened,
 } from './connection-faults.ts';
+import { endedLeases, LISTED_MAX, listChunks } from './held-leases.ts';
 import { LeaderWatch } from './leader-watch.ts';
 import { leaseKey } from './report.ts';
 
@@ -396,8 +397,8 @@ export class Link {
     // The leader fits an invitation's limit to the registered slots, so they do not follow the prover's demand. But it
     // keeps only the assignments that have a slot, and some may date from a time with more.
     const { least, peak } = this.#host.slots();
-    const heldAssignments = new Set(held.map(({ epoch }) => epoch)).size;
-    const slots = Math.min(peak, Math.max(least, heldAssignments));
+    const heldChunks = listChunks(held);
+    const slots = Math.min(peak, Math.max(least, heldChunks.chunks.length));
     const response = await connection.register({
       workerId,
       protocol: WORKER_PROTOCOL,
@@ -406,7 +407,8 @@ export class Link {
       memoryBytes: BigInt(this.#options.memoryBytes),
       backends,
       cachedCircuits: this.#host.cachedCircuits(),
-      heldLeases: held,
+      heldLeases: held.slice(0, LISTED_MAX),
+      heldChunks,
       host: hostName,
       chunkMax,
       taskKinds: [...TASK_KINDS],
@@ -419,6 +421,11 @@ export class Link {
     this.#enterTerm(response);
     this.#watchFollowers(connection, response);
     connection.sessionId = response.sessionId;
+    connection.takesChunks = response.remainders !== undefined;
+    const kept = new Set(response.keep.map(leaseKey));
+    const ended = response.remainders
+      ? endedLeases(held, response.remainders)
+      : held.filter((lease) => !kept.has(leaseKey(lease)));
     this.#failures = 0;
     this.#registered = true;
     this.#everRegistered = true;
@@ -429,15 +436,14 @@ export class Link {
         coordinator: connection.address,
         term: String(response.term),
         held: held.length,
-        kept: response.keep.length,
+        kept: held.length - ended.length,
         backends,
       },
       'registered with the leader',
     );
     this.#faults.clear();
     this.#recordResponse(response.condition);
-    const kept = new Set(response.keep.map(leaseKey));
-    this.#host.onDrop(held.filter((lease) => !kept.has(leaseKey(lease))));
+    this.#host.onDrop(ended);
     const requestedMs = Number(response.heartbeatIntervalMs);
     const intervalMs = requestedMs > 0 ? requestedMs : this.#options.heartbeatIntervalMs;
     return Math.min(HEARTBEAT_MS_MAX, Math.max(HEARTBEAT_MS_MIN, intervalMs));
@@ -533,8 +539,10 @@ export class Link {
     const deadlineMs = Math.min(HEARTBEAT_DEADLINE_MS_MAX, Math.max(intervalMs, HEARTBEAT_DEADLINE_MS_MIN));
     for (let tries = 1; !connection.isClosed; tries += 1) {
       try {
+        const held = this.#host.heldLeases();
         const status = {
-          heldLeases: this.#host.heldLeases(),
+          heldLeases: connection.takesChunks ? [] : held.slice(0, LISTED_MAX),
+          heldChunks: connection.takesChunks ? listChunks(held) : undefined,
           draining: this.#draining,
           backendProblem: this.#host.backendProblem(),
           slots: this.#host.slots().now,
@@ -544,7 +552,8 @@ export class Link {
           usage: toUsage(this.#host.figures()),
         };
         this.#silentSinceMs ??= this.#options.clock.nowMs();
-        const { term, drop, followerAddresses, condition, preloads } = await connection.heartbeat(status, deadlineMs);
+        const response = await connection.heartbeat(status, deadlineMs);
+        const { term, drop, remainders, followerAddresses, condition, preloads } = response;
         this.#host.onHeartbeat(lagMs, true);
         if (connection.isClosed || this.#isStale(term)) return;
         this.#term = term;
@@ -552,7 +561,7 @@ export class Link {
         this.#recordResponse(condition);
         this.#resetBackoff();
         this.#setFollowers(followerAddresses);
-        if (drop.length > 0) this.#host.onDrop(drop);
+        this.#host.onDrop(remainders ? endedLeases(held, remainders) : drop);
         this.#host.onPreloads(preloads);
         return;
       } catch (thrown) {

@@ -9,23 +9,31 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../../common/index.ts';
-import { type Lease, REPORT_BYTES_MAX, RemoteError } from '../../common/rpc/index.ts';
+import {
+  CHUNK_SIZE_MAX,
+  type Lease,
+  REPORT_BYTES_MAX,
+  RemoteError,
+  SMALL_REPORT_BYTES_MAX,
+} from '../../common/rpc/index.ts';
 import { meanTimings } from '../../tasks/index.ts';
 import { type Clock, sleep } from '../clock.ts';
 import type { Connection, ReportTimes } from './connection.ts';
-import { isPermanentRejection } from './connection.ts';
+import { isPermanentRejection, PROOFS_IN_FLIGHT } from './connection.ts';
 import type { CompletionReport, Report } from './report.ts';
 import { leaseKey, taskLogFields } from './report.ts';
 
 /**
- * Maximum messages in flight. The limit is high enough for the leader to verify proofs in batches, and low enough that
- * resending many waiting proofs does not flood a new leader.
+ * Maximum messages in flight, or one for each `PROOFS_PER_MESSAGE` that the connection allows, if that is more. The limit
+ * lets the leader verify proofs in batches, but resending many waiting proofs does not flood a new leader.
  */
 const SENDING_MAX = 32;
-/** Number of proofs in flight at which further messages of several proofs wait. A single report, perhaps another owner's, can overtake them. */
-const PROOFS_SENDING_MAX = 240;
-/** Maximum time for which a proof waits for the next proofs of its assignment. */
-const GATHER_MS_MAX = 1_000;
+const PROOFS_PER_MESSAGE = 16;
+/**
+ * Maximum time for which a proof waits for the next proofs of its assignment. A chunk of two seconds thus needs one report,
+ * which precedes the start report of a longer chunk.
+ */
+const GATHER_MS_MAX = 2_500;
 /** Upper bound on the encoded size of a proof's report, without its worker ID, backend name and public signals. */
 const COMPLETION_BYTES = 350;
 /** Upper bound on the encoded size of a message's number and times. */
@@ -66,6 +74,8 @@ export class Outbox {
   readonly #gathering = new Map<bigint, { readonly message: Message; readonly cancelTimer: () => void }>();
   readonly #queue = new Set<Message>();
   readonly #sending = { messages: 0, reports: 0 };
+  /** The connection of the last message. */
+  #connection: Connection | undefined;
   #drainWaiters: (() => void)[] = [];
 
   constructor(options: OutboxOptions) {
@@ -120,15 +130,10 @@ export class Outbox {
     this.#gathering.delete(epoch);
     gathering.cancelTimer();
     const { reports } = gathering.message;
-    const size = proofsPerMessage(reports);
     const timings = meanTimings(proofsOf(reports).map((proof) => proof.timings));
     const waitedMs = proofsOf(reports).reduce((sum, proof) => sum + proof.othersWaitedMs, 0);
-    const unfinished = this.#options.tasksAhead(epoch);
-    for (let at = 0; at < reports.length; at += size) {
-      const tasksAhead = unfinished + Math.max(0, reports.length - at - size);
-      const times = { timings, tasksAhead, othersWaitedMs: at === 0 ? Math.round(waitedMs) : 0 };
-      this.#enqueue({ times, ...gathering.message, reports: reports.slice(at, at + size) });
-    }
+    const times = { timings, tasksAhead: this.#options.tasksAhead(epoch), othersWaitedMs: Math.round(waitedMs) };
+    this.#enqueue({ times, ...gathering.message });
   }
 
   /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
@@ -154,10 +159,13 @@ export class Outbox {
 
   #sendQueued(): void {
     const sending = this.#sending;
+    const proofsMax = this.#connection?.isClosed === false ? this.#connection.proofsInFlightMax : PROOFS_IN_FLIGHT.min;
+    const messagesMax = Math.max(SENDING_MAX, proofsMax / PROOFS_PER_MESSAGE);
     for (const message of this.#queue) {
-      if (sending.messages >= SENDING_MAX || this.#stop.signal.aborted) return;
+      if (sending.messages >= messagesMax || this.#stop.signal.aborted) return;
+      // A single report, perhaps another owner's, can overtake the messages of several proofs.
       const isSingleReport = message.reports.length === 1;
-      if (sending.reports >= PROOFS_SENDING_MAX && !isSingleReport) continue;
+      if (sending.reports >= proofsMax && !isSingleReport) continue;
       this.#queue.delete(message);
       void this.#send(message);
     }
@@ -171,13 +179,21 @@ export class Outbox {
     let errors: ReadonlyMap<number, unknown>;
     try {
       const connection = await this.#options.connected(this.#stop.signal);
+      this.#connection = connection;
+      // The size limit is known only now, because a message can outlast a leader.
+      const parts = split(message, connection.takesChunks ? REPORT_BYTES_MAX : SMALL_REPORT_BYTES_MAX);
+      if (parts.length > 1) {
+        for (const part of parts) this.#queue.add(part);
+        return;
+      }
       errors = await sendMessage(connection, message);
     } catch (thrown) {
       errors = new Map(reports.map((_, position) => [position, thrown]));
+    } finally {
+      sending.messages -= 1;
+      sending.reports -= reports.length;
+      this.#sendQueued();
     }
-    sending.messages -= 1;
-    sending.reports -= reports.length;
-    this.#sendQueued();
     if (!this.#stop.signal.aborted) await this.#settleOrRetry(message, errors);
   }
 
@@ -216,13 +232,22 @@ export class Outbox {
   }
 }
 
-/** Returns how many of an assignment's proofs fit in one message. A single proof has no size limit. */
-function proofsPerMessage(reports: readonly Report[]): number {
+/** Divides proofs into messages of at most `bytesMax`. A single proof has no size limit. */
+function split(message: Message, bytesMax: number): Message[] {
+  const { reports, times } = message;
+  if (reports.length === 1 || times === undefined) return [message];
   const sizes = proofsOf(reports).map(
     ({ lease, backend, publicSignals }) =>
       COMPLETION_BYTES + lease.workerId.length + backend.length + (ELEMENT_BYTES + 2) * publicSignals.length,
   );
-  return Math.max(1, Math.floor((REPORT_BYTES_MAX - MESSAGE_BYTES) / Math.max(...sizes)));
+  const size = Math.max(1, Math.min(CHUNK_SIZE_MAX, Math.floor((bytesMax - MESSAGE_BYTES) / Math.max(...sizes))));
+  const parts: Message[] = [];
+  for (let at = 0; at < reports.length; at += size) {
+    const tasksAhead = (times.tasksAhead ?? 0) + Math.max(0, reports.length - at - size);
+    const partTimes = { timings: times.timings, tasksAhead, othersWaitedMs: at === 0 ? times.othersWaitedMs : 0 };
+    parts.push({ ...message, times: partTimes, reports: reports.slice(at, at + size) });
+  }
+  return parts;
 }
 
 const proofsOf = (reports: readonly Report[]): CompletionReport[] =>

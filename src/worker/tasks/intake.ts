@@ -5,16 +5,14 @@
  * recognizes such duplicates, so that the worker generates at most one proof per lease.
  */
 import { type Logger, ZkraftError } from '../../common/index.ts';
-import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
+import { type AssignmentItem, type Lease, type TaskAssignment, WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
 import type { Clock } from '../clock.ts';
 import { checkItem, cleanId, readLease, readWitnessLimits } from '../link/assignment.ts';
 import type { Connection } from '../link/connection.ts';
+import { LISTED_MAX } from '../link/held-leases.ts';
 import { type Attempt, leaseKey, taskLogFields } from '../link/report.ts';
 import type { Reporter } from './result-reporter.ts';
 import { NOTICE_DELAY_MS, type Task, type TaskRunner } from './task-runner.ts';
-
-/** Maximum leases listed in a registration or heartbeat. Coordinators reject messages that list more than 1,024. */
-const HELD_LEASES_MAX = 1_000;
 
 export interface IntakeOptions {
   readonly workerId: string;
@@ -41,7 +39,7 @@ export class AssignmentIntake {
   /** Lists this worker's leases that are queued, running or waiting for a report to be acknowledged. */
   heldLeases(): Lease[] {
     const { tasks, reporter } = this.#options;
-    return [...tasks.leases(), ...reporter.outbox.leases()].slice(0, HELD_LEASES_MAX);
+    return [...tasks.leases(), ...reporter.outbox.leases()];
   }
 
   /** Stops the task of a revoked lease. A proof that is already waiting to be reported is still sent. */
@@ -79,7 +77,7 @@ export class AssignmentIntake {
       return;
     }
     const { draining, queued } = tasks;
-    const isOutboxFull = reporter.outbox.size >= HELD_LEASES_MAX;
+    const isOutboxFull = reporter.outbox.size >= (connection.takesChunks ? WORKER_LEASES_MAX : LISTED_MAX);
     if (draining || tasks.isFull || isOutboxFull) {
       // The leader may have made the assignment before it learned that the worker is stopping.
       logger[draining ? 'info' : 'warn'](

@@ -2,7 +2,7 @@
 
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../../common/index.ts';
-import type { Lease } from '../../common/rpc/index.ts';
+import { type Lease, WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
 import { builtInCircuit } from '../../prover/internal.ts';
 import type { ProveResult, Prover } from '../../prover/types.ts';
 import { kindOf } from '../../tasks/index.ts';
@@ -22,8 +22,6 @@ import {
 import { Outbox, type OutboxOptions, type Settlement } from '../link/report-outbox.ts';
 import type { Task, TaskResult } from './task-runner.ts';
 
-/** Number of finished leases to remember, so that a late duplicate of an assignment is not proved again. */
-const FINISHED_LEASES_MAX = 1_024;
 const START_NOTICE_RETRY_MS = 2_000;
 
 export interface ReporterOptions extends Omit<OutboxOptions, 'onSettled'> {
@@ -40,7 +38,8 @@ export class Reporter {
   /** Accepted proofs and failed attempts. A task that was revoked or returned is in neither count. */
   readonly totals = { completed: 0, onGpu: 0, failed: 0 };
   readonly #options: ReporterOptions;
-  readonly #finished = new LRUCache<string, true>({ max: FINISHED_LEASES_MAX });
+  /** The last finished leases, so that a late duplicate of an assignment is not proved again. `max` would preallocate. */
+  readonly #finished = new LRUCache<string, true>({ maxSize: WORKER_LEASES_MAX, sizeCalculation: () => 1 });
   /** Keys of the leases that the worker held when the cluster was restored. The restored cluster may grant them again. */
   #obsolete = new Set<string>();
 

@@ -219,23 +219,28 @@ export class Network {
 
   /** Lets workers join with an invitation, and starts them. They register shortly afterwards. */
   async join<Specs extends WorkerSpec[]>(...specs: Specs): Promise<{ [I in keyof Specs]: SimulatedWorker }> {
-    const { replica } = this.#shared;
-    const expiresAtMs = Date.now() + 90 * 24 * 60 * MINUTE;
     const workers = await Promise.all(
       specs.map(async (spec) => {
         const workerId = `worker-${this.workers.length}`;
         const worker = new SimulatedWorker(this, workerId, spec);
         this.workers.push(worker);
-        const invitation = { secretHash: sha256Hex(spec.invitation ?? 'fleet'), expiresAtMs };
-        const terms = { uses: 10_000, limits: spec.limits, ...(spec.isEphemeral && { isEphemeral: true }) };
-        if (!replica.state.invitations.has(invitation.secretHash))
-          await replica.propose({ kind: 'invitation_created', ...terms, ...invitation });
-        await replica.propose({ kind: 'worker_joined', workerId, keyFingerprint: workerId, ...invitation });
+        await this.admit(workerId, spec);
         worker.start();
         return worker;
       }),
     );
     return workers as never;
+  }
+
+  /** Records that a worker has joined, and creates its invitation if necessary. */
+  async admit(workerId: string, spec: WorkerSpec): Promise<void> {
+    const { replica } = this.#shared;
+    const expiresAtMs = Date.now() + 90 * 24 * 60 * MINUTE;
+    const invitation = { secretHash: sha256Hex(spec.invitation ?? 'fleet'), expiresAtMs };
+    const terms = { uses: 10_000, limits: spec.limits, ...(spec.isEphemeral && { isEphemeral: true }) };
+    if (!replica.state.invitations.has(invitation.secretHash))
+      await replica.propose({ kind: 'invitation_created', ...terms, ...invitation });
+    await replica.propose({ kind: 'worker_joined', workerId, keyFingerprint: workerId, ...invitation });
   }
 
   /** Submits tasks, each of which has a bad input with a probability of `badPercent`. */

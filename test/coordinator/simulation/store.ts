@@ -62,6 +62,8 @@ export class SimulatedStore implements SchedulingStore {
   readonly terms = new Map<string, OwnerTerms>();
   /** Number of queries for ready tasks. */
   queries = 0;
+  /** The private input of every task. */
+  input: Uint8Array = INPUT;
   readonly workerRequests = new FakeWorkerRequests();
   status: PublishedStatus | undefined;
   readonly leaderStatus = {
@@ -219,7 +221,7 @@ export class SimulatedStore implements SchedulingStore {
 
   async inputs(taskIds: readonly string[]) {
     await this.ping();
-    return new Map(taskIds.map((id) => [id, INPUT]));
+    return new Map(taskIds.map((id) => [id, this.input]));
   }
 
   async markCircuitProved(digest: string) {

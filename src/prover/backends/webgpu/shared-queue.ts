@@ -42,10 +42,10 @@ const CALLS_MAX = 32;
 /** Limit on the items that a batch reads ahead of its results. Only a very fast GPU needs that many. */
 const READ_AHEAD_MAX = 4 * CALL_PROOFS_MAX;
 /**
- * A worker's chunks have at most 980 / (slots + 1) tasks. These limits on slots allow chunks of 16 once batches arrive,
- * and until then chunks of 4, so that batches can arrive.
+ * The leader divides a worker's tasks equally among its slots: 980 at first, and 16,384 once it has made enough proofs. These
+ * limits on slots allow full chunks of 128 in the end, and chunks of 4 at first, so that batches can arrive.
  */
-const SLOTS_LIMIT = { batch: 60, single: 244 };
+const SLOTS_LIMIT = { batch: 127, single: 244 };
 const KEYS_MAX = 1_024;
 /**
  * A lost key is loaded again after this time, and this many times the duration of its load, which bounds the GPU's loss

@@ -253,11 +253,11 @@ describe('the division of work', () => {
     assert.deepEqual([await early, host.started('load')], ['wasm', 1]);
   });
 
-  it('asks for slots that allow chunks of 16 after batches, more for single tasks, and none for a failed GPU', async (t) => {
+  it('asks for slots that allow full chunks after batches, more for single tasks, and none for a failed GPU', async (t) => {
     const host = await Host.warm(t, { threads: 16 });
     assert.equal(host.backend.slots, 244);
     await host.batch(named('short', 4));
-    assert.equal(host.backend.slots, 60);
+    assert.equal(host.backend.slots, 127);
     host.onCall = () => assert.fail('injected failure');
     await host.prove('task');
     assert.equal(host.backend.slots, 16);

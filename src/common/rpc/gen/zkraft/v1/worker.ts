@@ -61,6 +61,34 @@ export interface Lease {
   epoch: bigint;
 }
 
+/**
+ * The leases that a worker holds, by assignment. A lease is held until its report has been accepted or rejected.
+ *
+ * Listing an assignment renews all its live leases. If a worker drops one task without an accepted report, that lease
+ * therefore stays until the rest of the assignment has ended, and then expires. Its deadlines apply as usual.
+ */
+export interface HeldChunks {
+  /** at most 1,024 */
+  chunks: HeldChunk[];
+}
+
+export interface HeldChunk {
+  epoch: bigint;
+  /** number of the assignment's leases that the worker holds */
+  tasks: number;
+}
+
+/** Those of the listed assignments that have fewer live leases than the worker holds. */
+export interface ChunkRemainders {
+  chunks: ChunkRemainder[];
+}
+
+export interface ChunkRemainder {
+  epoch: bigint;
+  /** the tasks that are still leased; the worker must stop proving the others */
+  taskIds: string[];
+}
+
 export interface CircuitRef {
   /** such as merkle-20 */
   circuitId: string;
@@ -119,7 +147,7 @@ export interface RegisterWorkerRequest {
   slots: number;
   backends: Backend[];
   cachedCircuits: CircuitRef[];
-  /** leases that the worker still holds after a reconnect */
+  /** up to 1,024 leases that the worker still holds after a reconnect */
   heldLeases: Lease[];
   /** host name, for display only */
   host: string;
@@ -147,7 +175,14 @@ export interface RegisterWorkerRequest {
    * Whether the previous process ended without beginning to shut down. Absent if that is unknown, and once this process
    * has registered.
    */
-  previousProcessDied?: boolean | undefined;
+  previousProcessDied?:
+    | boolean
+    | undefined;
+  /**
+   * All held leases. A worker also fills `held_leases`, for a leader that does not know this field. Only a worker that
+   * sends this field is given more than 980 leases.
+   */
+  heldChunks?: HeldChunks | undefined;
 }
 
 export interface RegisterWorkerResponse {
@@ -160,12 +195,20 @@ export interface RegisterWorkerResponse {
   keep: Lease[];
   /** host:port of every other coordinator */
   followerAddresses: string[];
-  condition?: WorkerCondition | undefined;
+  condition?:
+    | WorkerCondition
+    | undefined;
+  /**
+   * The response to `held_chunks`, in the place of `keep`. If it is present, the leader also accepts `held_chunks` in
+   * heartbeats, and reports of up to 65,536 bytes.
+   */
+  remainders?: ChunkRemainders | undefined;
 }
 
 export interface SendHeartbeatRequest {
   workerId: string;
   sessionId: bigint;
+  /** at most 1,024 */
   heldLeases: Lease[];
   draining: boolean;
   /** manifest digests of up to 256 circuits whose keys are in memory */
@@ -185,7 +228,11 @@ export interface SendHeartbeatRequest {
   /** up to 256 circuits for which tasks wait; for display only */
   preparations: CircuitPreparation[];
   /** absent if the worker does not preload */
-  preloadResults?: PreloadResults | undefined;
+  preloadResults?:
+    | PreloadResults
+    | undefined;
+  /** in the place of `held_leases` */
+  heldChunks?: HeldChunks | undefined;
 }
 
 /** The results of those preloads of the last heartbeat response that the worker has ended. */
@@ -233,6 +280,8 @@ export interface SendHeartbeatResponse {
     | undefined;
   /** replaces the previous list */
   preloads: Preload[];
+  /** the response to `held_chunks` */
+  remainders?: ChunkRemainders | undefined;
 }
 
 export interface WatchLeaderRequest {
@@ -326,7 +375,7 @@ export interface StartTaskRequest {
 }
 
 /**
- * Submits one or more proofs of one assignment. The leader accepts or rejects each proof by itself, commits the accepted
+ * Submits up to 128 proofs of one assignment. The leader accepts or rejects each proof by itself, commits the accepted
  * ones, and then responds once.
  */
 export interface ReportCompletionRequest {
@@ -429,8 +478,8 @@ export interface TemplateLine {
 }
 
 /**
- * At most 16,384 bytes, or 155,648 for a completion with one proof of up to 4,096 public signals. A larger message ends
- * the stream.
+ * At most 65,536 bytes (16,384 unless the registration had `remainders`), or 155,648 for a completion with one proof of up
+ * to 4,096 public signals. A larger message ends the stream.
  */
 export interface SendReportsRequest {
   /** unique within the stream; echoed in the response */
@@ -453,6 +502,8 @@ export interface SendReportsResponse {
   willRetry: boolean;
   /** for a completion: unless `error` is set, all other proofs were accepted */
   rejected: RejectedProof[];
+  /** for a completion: whether the leader could verify more of the owner's proofs at once */
+  hasRoom?: boolean | undefined;
 }
 
 export interface RejectedProof {
@@ -558,6 +609,218 @@ export const Lease: MessageFns<Lease> = {
             }
 
             message.epoch = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseHeldChunks(): HeldChunks {
+  return { chunks: [] };
+}
+
+export const HeldChunks: MessageFns<HeldChunks> = {
+  encode(message: HeldChunks, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.chunks) {
+      HeldChunk.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HeldChunks {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHeldChunks();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.chunks.push(HeldChunk.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseHeldChunk(): HeldChunk {
+  return { epoch: 0n, tasks: 0 };
+}
+
+export const HeldChunk: MessageFns<HeldChunk> = {
+  encode(message: HeldChunk, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.epoch !== 0n) {
+      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
+        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.epoch);
+    }
+    if (message.tasks !== 0) {
+      writer.uint32(16).uint32(message.tasks);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HeldChunk {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHeldChunk();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.epoch = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.tasks = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseChunkRemainders(): ChunkRemainders {
+  return { chunks: [] };
+}
+
+export const ChunkRemainders: MessageFns<ChunkRemainders> = {
+  encode(message: ChunkRemainders, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.chunks) {
+      ChunkRemainder.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChunkRemainders {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChunkRemainders();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.chunks.push(ChunkRemainder.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseChunkRemainder(): ChunkRemainder {
+  return { epoch: 0n, taskIds: [] };
+}
+
+export const ChunkRemainder: MessageFns<ChunkRemainder> = {
+  encode(message: ChunkRemainder, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.epoch !== 0n) {
+      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
+        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.epoch);
+    }
+    for (const v of message.taskIds) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChunkRemainder {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChunkRemainder();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.epoch = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.taskIds.push(reader.string());
             continue;
           }
         }
@@ -960,6 +1223,7 @@ function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
     protocol: 0,
     processNonce: undefined,
     previousProcessDied: undefined,
+    heldChunks: undefined,
   };
 }
 
@@ -1018,6 +1282,9 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
     }
     if (message.previousProcessDied !== undefined) {
       writer.uint32(120).bool(message.previousProcessDied);
+    }
+    if (message.heldChunks !== undefined) {
+      HeldChunks.encode(message.heldChunks, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -1155,6 +1422,14 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
             message.previousProcessDied = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.heldChunks = HeldChunks.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1177,6 +1452,7 @@ function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
     keep: [],
     followerAddresses: [],
     condition: undefined,
+    remainders: undefined,
   };
 }
 
@@ -1211,6 +1487,9 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     if (message.condition !== undefined) {
       WorkerCondition.encode(message.condition, writer.uint32(74).fork()).join();
+    }
+    if (message.remainders !== undefined) {
+      ChunkRemainders.encode(message.remainders, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -1284,6 +1563,14 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             message.condition = WorkerCondition.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.remainders = ChunkRemainders.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1309,6 +1596,7 @@ function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
     backendProblem: undefined,
     preparations: [],
     preloadResults: undefined,
+    heldChunks: undefined,
   };
 }
 
@@ -1346,6 +1634,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     if (message.preloadResults !== undefined) {
       PreloadResults.encode(message.preloadResults, writer.uint32(82).fork()).join();
+    }
+    if (message.heldChunks !== undefined) {
+      HeldChunks.encode(message.heldChunks, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -1441,6 +1732,14 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             }
 
             message.preloadResults = PreloadResults.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.heldChunks = HeldChunks.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -1727,7 +2026,7 @@ export const CircuitPreparation: MessageFns<CircuitPreparation> = {
 };
 
 function createBaseSendHeartbeatResponse(): SendHeartbeatResponse {
-  return { term: 0n, drop: [], followerAddresses: [], condition: undefined, preloads: [] };
+  return { term: 0n, drop: [], followerAddresses: [], condition: undefined, preloads: [], remainders: undefined };
 }
 
 export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
@@ -1749,6 +2048,9 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
     }
     for (const v of message.preloads) {
       Preload.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.remainders !== undefined) {
+      ChunkRemainders.encode(message.remainders, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1804,6 +2106,14 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
             }
 
             message.preloads.push(Preload.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.remainders = ChunkRemainders.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -3270,7 +3580,7 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
 };
 
 function createBaseSendReportsResponse(): SendReportsResponse {
-  return { number: 0n, error: undefined, willRetry: false, rejected: [] };
+  return { number: 0n, error: undefined, willRetry: false, rejected: [], hasRoom: undefined };
 }
 
 export const SendReportsResponse: MessageFns<SendReportsResponse> = {
@@ -3289,6 +3599,9 @@ export const SendReportsResponse: MessageFns<SendReportsResponse> = {
     }
     for (const v of message.rejected) {
       RejectedProof.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.hasRoom !== undefined) {
+      writer.uint32(40).bool(message.hasRoom);
     }
     return writer;
   },
@@ -3336,6 +3649,14 @@ export const SendReportsResponse: MessageFns<SendReportsResponse> = {
             }
 
             message.rejected.push(RejectedProof.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.hasRoom = reader.bool();
             continue;
           }
         }
@@ -3696,7 +4017,7 @@ export const CoordinatorServiceService = {
       Buffer.from(RegisterWorkerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RegisterWorkerResponse => RegisterWorkerResponse.decode(value),
   },
-  /** Renews the worker's registration and the leases in `held_leases`. The response lists those leases that have ended. */
+  /** Renews the worker's registration and the leases that it lists. The response says which of those have ended. */
   sendHeartbeat: {
     path: "/zkraft.v1.CoordinatorService/SendHeartbeat" as const,
     requestStream: false as const,
@@ -3771,7 +4092,7 @@ export const CoordinatorServiceService = {
 export interface CoordinatorServiceServer extends UntypedServiceImplementation {
   /** Registers a worker. The leader responds after the registration is committed to the Raft log. */
   registerWorker: handleUnaryCall<RegisterWorkerRequest, RegisterWorkerResponse>;
-  /** Renews the worker's registration and the leases in `held_leases`. The response lists those leases that have ended. */
+  /** Renews the worker's registration and the leases that it lists. The response says which of those have ended. */
   sendHeartbeat: handleUnaryCall<SendHeartbeatRequest, SendHeartbeatResponse>;
   /** Streams assignments and cancellations. Opening a new stream closes the worker's previous one. */
   receiveTasks: handleServerStreamingCall<ReceiveTasksRequest, ReceiveTasksResponse>;
@@ -3808,7 +4129,7 @@ export interface CoordinatorServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RegisterWorkerResponse) => void,
   ): ClientUnaryCall;
-  /** Renews the worker's registration and the leases in `held_leases`. The response lists those leases that have ended. */
+  /** Renews the worker's registration and the leases that it lists. The response says which of those have ended. */
   sendHeartbeat(
     request: SendHeartbeatRequest,
     callback: (error: ServiceError | null, response: SendHeartbeatResponse) => void,

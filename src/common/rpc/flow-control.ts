@@ -1,0 +1,46 @@
+/**
+ * Changes the HTTP/2 flow control window of an open connection. A peer can send one window in each round trip, so the
+ * window limits the tasks and proofs of a fast worker that is far away. grpc-js has no option for a server's window and
+ * cannot change a client's, so this module uses its private fields.
+ */
+import type { Http2Session } from 'node:http2';
+import type { Client } from '@grpc/grpc-js';
+
+/** A window for 5,000 tasks a second of 1 KiB each, at a round trip of half a second. It is renewed when half is used. */
+export const WIDE_WINDOW_BYTES = 5 * 1024 * 1024;
+
+interface ServerCall {
+  readonly call?: ServerCall;
+  readonly nextCall?: ServerCall;
+  readonly stream?: { readonly session?: Http2Session };
+}
+
+interface Channel {
+  readonly internalChannel: {
+    readonly wrappedSubchannels: Iterable<{ getRealSubchannel(): { transport: { session: Http2Session } | null } }>;
+  };
+}
+
+const windows = new WeakMap<Http2Session, number>();
+
+function setWindow(session: Http2Session | undefined, bytes: number): void {
+  if (session === undefined || session.destroyed || windows.get(session) === bytes) return;
+  windows.set(session, bytes);
+  session.settings({ initialWindowSize: bytes });
+  // The window of the whole connection only grows, because that of each stream is enough to slow a sender down.
+  if (bytes === WIDE_WINDOW_BYTES) session.setLocalWindowSize(bytes);
+}
+
+/** Sets the window for what a server receives on the connection of `call`. */
+export function setServerWindow(call: object, bytes: number): void {
+  let inner = (call as ServerCall).call;
+  while (inner?.nextCall !== undefined) inner = inner.nextCall;
+  setWindow(inner?.stream?.session, bytes);
+}
+
+/** Sets the window for what a client receives. */
+export function setClientWindow(client: Client, bytes: number): void {
+  const { internalChannel } = client.getChannel() as unknown as Channel;
+  for (const subchannel of internalChannel.wrappedSubchannels)
+    setWindow(subchannel.getRealSubchannel().transport?.session, bytes);
+}
