@@ -159,6 +159,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     const reliability = rare(40) ? RELIABILITY.proven : RELIABILITY.new;
     const view: WorkerView = {
       ...{ id, sessionId: 1, protocol: WORKER_PROTOCOL, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
+      ...{ tasksMax: 1, freeTaskBytes: 0 },
       ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, reliability: () => reliability },
       ...{ identity: id, invitation: `certificate:${id}`, loadMax: 5, admits: () => true },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },

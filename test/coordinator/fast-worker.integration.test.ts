@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { Replica } from '../../src/coordinator/replica.ts';
-import { CREDIT_VERSION, tasksOf } from '../../src/coordinator/state/index.ts';
+import { CallLimits, type LeaderContext } from '../../src/coordinator/service/index.ts';
+import { CREDIT_VERSION, liveLease, tasksOf } from '../../src/coordinator/state/index.ts';
 import { type FastWorkerSpec, startFastWorker, submitValid } from './simulation/fast-worker.ts';
 import { MINUTE, Network, SECOND } from './simulation/network.ts';
 import type { SimulatedTask } from './simulation/store.ts';
@@ -96,6 +97,27 @@ test('a heartbeat tells a worker which tasks of its chunks have ended', () =>
         .sort(),
       leased.filter((id) => !cancelled.includes(id)).sort(),
     );
+  }));
+
+test('a task that a worker drops from a chunk expires, and is proved on its second attempt', () =>
+  withBacklog(500, async (network, { worker, tasks }) => {
+    await network.until(() => completed(tasks) > 0, MINUTE);
+    while (worker.heldLeases().length < 200) await network.clock.sleep(1);
+    const lease = worker.heldLeases()[150] ?? assert.fail();
+    worker.drop(lease);
+    await network.finish(tasks, MINUTE);
+    const retried = tasks.filter(({ written }) => written?.attempt === 2).map(({ row }) => row.id);
+    assert.deepEqual(retried, [lease.taskId]);
+  }));
+
+test("the late proofs of thousands of ended leases do not use up a worker's calls", (t) =>
+  withBacklog(8_000, async (network, { worker, held }) => {
+    await network.until(() => held() > 3_500, MINUTE);
+    const checks = t.mock.method(CallLimits.prototype, 'check');
+    const leases = tasksOf(network.state, worker.id).flatMap((task) => liveLease(task) ?? []);
+    await (network.leader as unknown as LeaderContext).replica.propose({ kind: 'tasks_preempted', leases });
+    await network.clock.sleep(2 * SECOND);
+    assert.equal(checks.mock.calls.filter(({ error }) => error !== undefined).length, 0);
   }));
 
 /** Returns the most tasks that the worker holds until all are proved. */

@@ -10,7 +10,7 @@ import { Registry } from 'prom-client';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { silentLogger as logger } from '../../../src/common/logging/index.ts';
 import { registerMetrics } from '../../../src/common/metrics/index.ts';
-import { CoordinatorServiceClient } from '../../../src/common/rpc/index.ts';
+import { CoordinatorServiceClient, type Lease } from '../../../src/common/rpc/index.ts';
 import { DEFAULT_SETTINGS } from '../../../src/config/index.ts';
 import { WorkerServiceDefinition } from '../../../src/coordinator/service/report-streams.ts';
 import type { BatchItem, CircuitInput, ProveResult } from '../../../src/prover/types.ts';
@@ -195,6 +195,8 @@ export async function startFastWorker(
   return {
     id: workerId,
     heldLeases: () => intake.heldLeases(),
+    /** Gives up a task without a report. */
+    drop: (lease: Lease) => intake.revoke(lease, 'preempted'),
     /** Stops the GPU, but not the heartbeats. */
     stall: () => gpu.cancel(),
     kill(): void {
