@@ -30,18 +30,19 @@ for (const [what, proofMs, tasks, chunks] of [
   );
 }
 
-test('an owner with many leased tasks fills its chunks although slots are free, and another owner does not', () =>
+test('a run of batches fills its chunks although slots are free, but single tasks and a later batch are spread', () =>
   Network.run(async (network) => {
     const { submit, chunks } = await fleetOf(network, 8);
-    const [first] = submit(600);
-    await network.clock.sleep(40);
-    chunks();
-    submit(150);
-    await network.clock.sleep(40);
-    assert.deepEqual(chunks(), Array(10).fill(15));
-    network.submit('bob', first?.circuit ?? assert.fail(), 30);
-    await network.clock.sleep(40);
-    assert.deepEqual(chunks(), Array(30).fill(1));
+    const chunksFor = async (count: number, isBatch: boolean): Promise<number> => {
+      const tasks = submit(count);
+      if (isBatch) for (const { row } of tasks) Object.assign(row, { batchItem: { batchId: 'batch' } });
+      await network.finish(tasks, MINUTE);
+      return chunks().length;
+    };
+    for (let i = 0; i < 3; i++) assert.equal(await chunksFor(500, true), 64);
+    assert.deepEqual([await chunksFor(60, true), await chunksFor(60, false)], [4, 60]);
+    await network.clock.sleep(10 * SECOND);
+    assert.equal(await chunksFor(60, true), 60);
   }));
 
 test('the items of a large job are not read again while they are leased', (t) =>

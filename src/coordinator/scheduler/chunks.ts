@@ -8,6 +8,7 @@
  * The store derives a task's group key from the task's owner, among other values, so a chunk never spans two owners.
  */
 
+import { LRUCache } from 'lru-cache';
 import { QUICK_PROOF_MS } from '../../common/index.ts';
 import { CHUNK_SIZE_MAX, WORKER_LEASES_BASE } from '../../common/rpc/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
@@ -39,10 +40,10 @@ const INITIAL_CHUNK_SIZE = 4;
  */
 const SPREAD_SLOTS = 64;
 /**
- * An owner that has more leased tasks than this is working through a backlog. Its quick proofs are not spread at all,
- * because the leader's work per task then matters more than the time of one batch.
+ * An owner that has had more than `items` batch items leased in about `ms` is working through a list. Its batches of quick
+ * proofs are not spread at all, because the leader's work per task then matters more than the time of one batch.
  */
-const BACKLOG_TASKS = 512;
+const BULK = { items: 1_000, ms: 10_000, ownersMax: 1_024 };
 
 /** Divides a worker's tasks equally among its slots and its spare slot, so that long chunks leave no slot unusable. */
 const tasksPerSlot = (tasks: number, slots: number): number => Math.floor(tasks / (slots + 1));
@@ -186,12 +187,12 @@ export class ChunkPlan {
     return (this.#circuitRoom.get(circuitDigest) ?? 0) > 0;
   }
 
-  /** Returns whether a task that takes `proofMs` should join a chunk although slots are free. `leased` counts its owner's leases. */
-  prefersJoining(row: ReadyTask, proofMs: number, leased: number): boolean {
+  /** Returns whether a task that takes `proofMs` should join a chunk although slots are free. */
+  prefersJoining(row: ReadyTask, proofMs: number, isBulk: boolean): boolean {
     const group = proofMs < QUICK_PROOF_MS ? this.#find(row) : undefined;
     const leastFull = group?.open.first;
     if (group === undefined || leastFull === undefined) return false;
-    if (leased > BACKLOG_TASKS) return true;
+    if (isBulk) return true;
     return group.chunks.length >= SPREAD_SLOTS && leastFull.rows.length < EFFICIENT_CHUNK_SIZE;
   }
 
@@ -260,6 +261,24 @@ export class ChunkPlan {
     this.#ownerRoom.clear();
     this.#circuitRoom.clear();
     return this.#chunks.splice(0);
+  }
+}
+
+/** Recognizes the owners that exceed `BULK`, by an exponentially decaying count of their leased batch items. */
+export class BulkOwners {
+  readonly #counts = new LRUCache<string, { readonly items: number; readonly atMs: number }>({ max: BULK.ownersMax });
+
+  record(owner: string, items: number, nowMs: number): void {
+    this.#counts.set(owner, { items: this.#itemsOf(owner, nowMs) + items, atMs: nowMs });
+  }
+
+  has(owner: string, nowMs: number): boolean {
+    return this.#itemsOf(owner, nowMs) > BULK.items;
+  }
+
+  #itemsOf(owner: string, nowMs: number): number {
+    const count = this.#counts.peek(owner);
+    return count === undefined ? 0 : count.items * Math.exp((count.atMs - nowMs) / BULK.ms);
   }
 }
 

@@ -30,7 +30,7 @@ export interface Account {
   since: number;
   /** Sequence number of the owner's latest activation. */
   activation: number;
-  /** Number of leased tasks, whose charges are not yet settled. */
+  /** Number of tasks whose charges are not yet settled. */
   unsettled: number;
   /** Number of extra rows that the next scan reads to fill chunks: twice the tasks that joined one in the last scan. */
   chunkRows: number;
@@ -40,20 +40,12 @@ export interface Account {
   limitedTurn: number;
 }
 
-/** What an owner has paid for a leased task. */
-interface Charge {
-  readonly account: Account;
-  /** Undefined for a task on a worker that is limited to owners, which is not charged. */
-  readonly estimatedMs: number | undefined;
-  chargedMs: number;
-}
-
 export class FairQueue {
   readonly #accounts = new Map<string, Account>();
   /** The backlogged owners, except those that the current pass has set aside. */
   readonly #turns = new Heap<Account>((a, b) => a.since < b.since);
   readonly #setAside = new Set<Account>();
-  readonly #charges = new Map<string, Charge>();
+  readonly #charges = new Map<string, { readonly account: Account; readonly estimatedMs: number; chargedMs: number }>();
   #weights: ReadonlyMap<string, number> = new Map();
   /** The highest tag at which an owner has been served. */
   #virtualMs = 0;
@@ -166,24 +158,20 @@ export class FairQueue {
     if (account !== undefined) this.charge(account, ms);
   }
 
-  /**
-   * Charges an owner `estimatedMs` for each task that is being leased. Without an estimate, the tasks are counted but never
-   * charged. The caller must eventually call `settle` for each.
-   */
-  chargeTasks(account: Account, tasks: readonly { readonly id: string }[], estimatedMs: number | undefined): void {
-    const chargedMs = estimatedMs ?? 0;
+  /** Charges an owner `estimatedMs` for each task that is being leased. The caller must eventually `settle` each. */
+  chargeTasks(account: Account, tasks: readonly { readonly id: string }[], estimatedMs: number): void {
     for (const { id } of tasks) {
       this.settle(id, undefined);
-      this.#charges.set(id, { account, estimatedMs, chargedMs });
+      this.#charges.set(id, { account, estimatedMs, chargedMs: estimatedMs });
     }
     account.unsettled += tasks.length;
-    this.charge(account, tasks.length * chargedMs);
+    this.charge(account, tasks.length * estimatedMs);
   }
 
   /** Charges a running task for `runningMs` in total, if that exceeds its estimate. */
   accrue(taskId: string, runningMs: number): void {
     const charged = this.#charges.get(taskId);
-    if (charged?.estimatedMs === undefined) return;
+    if (charged === undefined) return;
     const ms = Math.max(charged.estimatedMs, runningMs);
     this.charge(charged.account, ms - charged.chargedMs);
     charged.chargedMs = ms;
@@ -195,7 +183,6 @@ export class FairQueue {
     if (charged === undefined) return;
     this.#charges.delete(taskId);
     charged.account.unsettled -= 1;
-    if (charged.estimatedMs === undefined) return;
     this.charge(charged.account, (measuredMs ?? charged.estimatedMs) - charged.chargedMs);
   }
 }

@@ -30,7 +30,16 @@ import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import { isLive, isSameRequest, logFieldsOf, type RetryRule } from '../state/index.ts';
-import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes, taskBytes } from './chunks.ts';
+import {
+  BulkOwners,
+  type Chunk,
+  ChunkPlan,
+  chunkSize,
+  LookaheadBudget,
+  plannedSize,
+  resultBytes,
+  taskBytes,
+} from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import { type Account, FairQueue } from './fair-queue.ts';
@@ -231,6 +240,7 @@ export class Scheduler {
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
   readonly #blocked = new FairCache<true>(BLOCKED_LIMITS);
   readonly #reader: ReadyReader;
+  readonly #bulk = new BulkOwners();
   readonly #lookahead = new LookaheadBudget();
   #unsupportedLoggedMs = Number.NEGATIVE_INFINITY;
   /** A lower bound on the free shared slots that no ready task can use. A pass stops when only that many are left. */
@@ -686,9 +696,9 @@ export class Scheduler {
     const { policy, fleet, speeds, now } = this.#options;
     const { plan } = pass;
     const isRetry = row.failures !== undefined;
+    const isBulk = row.batchItem !== undefined && this.#bulk.has(row.owner, now());
     const joinsFirst =
-      !isRetry &&
-      (fleet.index.freeSlots === 0 || plan.prefersJoining(row, speeds.estimateMs(circuit), account.unsettled));
+      !isRetry && (fleet.index.freeSlots === 0 || plan.prefersJoining(row, speeds.estimateMs(circuit), isBulk));
     if (joinsFirst && plan.join(row)) return this.#joined(account);
 
     const task = taskViewOf(row, circuit);
@@ -797,12 +807,13 @@ export class Scheduler {
    * `Deliveries.send` in src/coordinator/scheduler/deliveries.ts.
    */
   async #lease({ rows: chosen, worker }: Chunk, pass: Pass): Promise<boolean> {
-    const { replica, retry, speeds, metrics, logger, wallNow } = this.#options;
+    const { replica, retry, speeds, metrics, logger, now, wallNow } = this.#options;
     const rows = chosen.filter(({ id }) => !pass.window.has(id) && !replica.state.tasks.has(id));
     const [first] = rows;
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
-    this.fair.chargeTasks(pass.accounts.get(first.owner) as Account, rows, isShared(worker) ? estimatedMs : undefined);
+    if (isShared(worker)) this.fair.chargeTasks(pass.accounts.get(first.owner) as Account, rows, estimatedMs);
+    if (first.batchItem !== undefined) this.#bulk.record(first.owner, rows.length, now());
     const fieldsOf = (row: ReadyTask) => ({
       worker_id: worker.id,
       ...logFieldsOf(row),
