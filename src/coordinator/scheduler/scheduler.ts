@@ -697,21 +697,24 @@ export class Scheduler {
     const { plan } = pass;
     const isRetry = row.failures !== undefined;
     const isBulk = row.batchItem !== undefined && this.#bulk.has(row.owner, now());
-    const joinsFirst =
-      !isRetry && (fleet.index.freeSlots === 0 || plan.prefersJoining(row, speeds.estimateMs(circuit), isBulk));
+    const estimatedMs = speeds.estimateMs(circuit);
+    // Short chunks inflate the estimate, because it includes their time in transit, and would then stay short.
+    const proofMs = isBulk ? Math.min(estimatedMs, circuit.cost.witnessMs + circuit.cost.proveMs) : estimatedMs;
+    const joinsFirst = !isRetry && (fleet.index.freeSlots === 0 || plan.prefersJoining(row, proofMs, isBulk));
     if (joinsFirst && plan.join(row)) return this.#joined(account);
 
     const task = taskViewOf(row, circuit);
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);
-      const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, row.circuitDigest)) : 1;
+      const workerMs = speeds.of(worker.id, row.circuitDigest) ?? (isBulk ? estimatedMs : undefined);
+      const size = mayChunk ? plannedSize(row, circuit, worker, workerMs) : 1;
       plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
       worker.freeTaskBytes -= size * taskBytes(row, circuit);
       fleet.update(worker);
-      if (isShared(worker)) this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
+      if (isShared(worker)) this.#chargePlanned(account, size * estimatedMs, pass);
       else this.fair.serveLimited(account);
       this.#lookahead.refill(now());
       return 'planned';
@@ -724,9 +727,8 @@ export class Scheduler {
     const mayReserve = fleet.index.freeSlotsFor(task) > 0 || pass.reserved.has(row.id);
     if (!mayReserve) return 'waiting';
     const reserved = this.#reserve(task, row, account, pass);
-    const proofMs = speeds.estimateMs(circuit);
     if (reserved !== undefined && isShared(reserved))
-      this.#chargePlanned(account, chunkSize(reserved, proofMs) * proofMs, pass);
+      this.#chargePlanned(account, chunkSize(reserved, estimatedMs) * estimatedMs, pass);
     return 'waiting';
   }
 
