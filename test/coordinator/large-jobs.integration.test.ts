@@ -30,6 +30,21 @@ for (const [what, proofMs, tasks, chunks] of [
   );
 }
 
+test('a run of batches fills its chunks although slots are free, but single tasks and a later batch are spread', () =>
+  Network.run(async (network) => {
+    const { submit, chunks } = await fleetOf(network, 8);
+    const chunksFor = async (count: number, isBatch: boolean): Promise<number> => {
+      const tasks = submit(count);
+      if (isBatch) for (const { row } of tasks) Object.assign(row, { batchItem: { batchId: 'batch' } });
+      await network.finish(tasks, MINUTE);
+      return chunks().length;
+    };
+    for (let i = 0; i < 3; i++) assert.equal(await chunksFor(500, true), 64);
+    assert.deepEqual([await chunksFor(60, true), await chunksFor(60, false)], [4, 60]);
+    await network.clock.sleep(10 * SECOND);
+    assert.equal(await chunksFor(60, true), 60);
+  }));
+
 test('the items of a large job are not read again while they are leased', (t) =>
   Network.run(async (network) => {
     const { submit } = await fleetOf(network, 1);
@@ -68,11 +83,11 @@ test('a leader that cannot keep up says so, wants no more workers, and keeps its
     assert.deepEqual(new Set(chunks()), new Set([15]));
   }));
 
-test('an owner gets no slots while over a thousand of its proofs await verification', () =>
+test('an owner gets no slots while over two thousand of its proofs await verification', () =>
   Network.run(async (network) => {
     const { submit, chunks } = await fleetOf(network, 4);
     network.validator.proofMs = 10;
-    submit(1_500);
+    submit(2_600);
     await network.clock.sleep(SECOND);
     chunks();
     const later = submit(10);

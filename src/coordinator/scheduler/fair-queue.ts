@@ -66,6 +66,11 @@ export class FairQueue {
     return this.#accounts.get(owner)?.isBacklogged === true;
   }
 
+  /** The owner whose turn it is. */
+  get first(): Account | undefined {
+    return this.#turns.first;
+  }
+
   /** Returns the first `count` owners in the order of their turns. */
   next(count: number): Account[] {
     return this.#turns.lowest(count);
@@ -153,12 +158,14 @@ export class FairQueue {
     if (account !== undefined) this.charge(account, ms);
   }
 
-  /** Charges an owner for a task that is being leased. The caller must eventually call `settle`. */
-  chargeTask(account: Account, taskId: string, estimatedMs: number): void {
-    this.settle(taskId, undefined);
-    this.#charges.set(taskId, { account, estimatedMs, chargedMs: estimatedMs });
-    account.unsettled += 1;
-    this.charge(account, estimatedMs);
+  /** Charges an owner `estimatedMs` for each task that is being leased. The caller must eventually `settle` each. */
+  chargeTasks(account: Account, tasks: readonly { readonly id: string }[], estimatedMs: number): void {
+    for (const { id } of tasks) {
+      this.settle(id, undefined);
+      this.#charges.set(id, { account, estimatedMs, chargedMs: estimatedMs });
+    }
+    account.unsettled += tasks.length;
+    this.charge(account, tasks.length * estimatedMs);
   }
 
   /** Charges a running task for `runningMs` in total, if that exceeds its estimate. */
