@@ -16,10 +16,10 @@ export interface SaturationMonitorOptions {
 
 /**
  * The load from which a stage is behind: the proofs that await a verifier thread, the commands that await their commit,
- * the tasks that await their write, and the busy fraction of the main thread. Each queue then holds more than its stage
- * takes at once. A busy main thread delays all other stages, so it comes first.
+ * the tasks that await their write, and the busy fraction of the main thread. A leader that keeps up with 10,000 proofs
+ * a second has shorter queues. A busy main thread delays all other stages, so it comes first.
  */
-const BEHIND: Readonly<Record<LeaderStage, number>> = { thread: 0.9, verification: 64, log: 512, database: 1_024 };
+const BEHIND: Readonly<Record<LeaderStage, number>> = { thread: 0.9, verification: 512, log: 512, database: 4_096 };
 /** With fewer tasks in progress, the main thread is busy with something else, such as downloads. */
 const BUSY_TASKS_MIN = 32;
 const STAGES = Object.keys(BEHIND) as LeaderStage[];

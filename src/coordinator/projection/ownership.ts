@@ -149,7 +149,7 @@ export interface ReconcileOptions {
  * missing from the replicated state, so that the Raft log entries commit together. Speed matters because a new leader
  * waits for reconciliation before it serves workers.
  */
-const PAGE_ROWS = 64;
+const PAGE_ROWS = 1_024;
 
 /**
  * Expires leases that exist in the database but not in the replicated state, and returns how many were found. Such

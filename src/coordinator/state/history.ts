@@ -6,6 +6,7 @@
  * records are dropped if there are more than `HISTORY_MAX`.
  */
 import type { CoordinatorState, HistoryRecord, StateEvent } from './model.ts';
+import { CREDIT_VERSION } from './versions.ts';
 
 const HISTORY_MAX = 50_000;
 
@@ -37,9 +38,12 @@ function recordOf(
   index: number,
 ): HistoryRecord | undefined {
   switch (event.kind) {
+    case 'completed':
+      // The task's row stands for this event.
+      if (state.version >= CREDIT_VERSION) return undefined;
+      return record(state, event.kind, event.lease.taskId, event.lease.workerId, index);
     case 'assigned':
     case 'started':
-    case 'completed':
       return record(state, event.kind, event.lease.taskId, event.lease.workerId, index);
     case 'retry_scheduled':
     case 'preempted':

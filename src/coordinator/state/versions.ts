@@ -18,7 +18,7 @@ export const STATE_VERSION = 6;
 export const TIMINGS_VERSION = 4;
 /** State version from which the state lists deaths, and a registered worker keeps its last end and its process nonce. */
 export const DEATHS_VERSION = 5;
-/** State version from which a worker earns credit, and its leases are kept and expired by chunk. */
+/** State version from which a worker earns credit, its leases are kept and expired by chunk, and the history omits completions. */
 export const CREDIT_VERSION = 6;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
