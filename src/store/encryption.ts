@@ -20,7 +20,7 @@ const TAG_BYTES = 16;
 /** The part of a header from which the record's AES key is derived. */
 const PREFIX_BYTES = 1 + FINGERPRINT_BYTES + SALT_BYTES;
 const HEADER_BYTES = PREFIX_BYTES + NONCE_BYTES;
-/** Maximum number of records that share a salt. A whole batch fits. */
+/** Maximum number of records that share a salt. A batch needs one or two salts. */
 const SALT_RECORDS_MAX = 1_024;
 
 /** An AES key, and the start of the headers of the records that it encrypts. */
@@ -82,8 +82,9 @@ export class DataKey {
   decrypt(identity: string, record: Uint8Array): Buffer {
     checkFormat('an encrypted record', record, RECORD_FORMAT);
     try {
-      const isSameSalt = this.#lastRead?.prefix.every((byte, i) => byte === record[i]);
-      if (!isSameSalt) this.#lastRead = this.#derive(new Uint8Array(record.subarray(0, PREFIX_BYTES)));
+      const prefix = record.subarray(0, PREFIX_BYTES);
+      const isSameSalt = this.#lastRead !== undefined && Buffer.compare(this.#lastRead.prefix, prefix) === 0;
+      if (!isSameSalt) this.#lastRead = this.#derive(new Uint8Array(prefix));
       const { key } = this.#lastRead as RecordKey;
       const nonce = record.subarray(PREFIX_BYTES, HEADER_BYTES);
       const body = record.subarray(HEADER_BYTES);

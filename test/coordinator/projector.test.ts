@@ -4,7 +4,14 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { Projector, type ProjectorOptions } from '../../src/coordinator/projection/projector.ts';
-import { apply, type CommandBody, createState, type LeaseRef, liveLease } from '../../src/coordinator/state/index.ts';
+import {
+  apply,
+  type CommandBody,
+  createState,
+  type LeaseRef,
+  liveLease,
+  STATE_VERSION,
+} from '../../src/coordinator/state/index.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { chunkOf } from './commands-arbitrary.ts';
 import { completionOf } from './completion.ts';
@@ -38,7 +45,7 @@ test("a projector that finds another cluster's database stays paused, even if a 
 
 /** Starts a projector on a real state. Its `projected` commands commit only when the test applies `proposed`. */
 async function startProjector() {
-  const state = createState();
+  const state = Object.assign(createState(), { version: STATE_VERSION });
   const commit = (body: CommandBody) => apply(state, { ...body, nowMs: state.index }, state.index + 1);
   const worker = { id: 'w', identity: 'w', slots: 9, chunkMax: 1_000, backends: [] };
   commit({ kind: 'worker_added', worker, held: [] } as unknown as CommandBody);

@@ -38,6 +38,15 @@ describe('DataKey', () => {
     assert.notDeepEqual(new Uint8Array(key.encrypt('row', PLAINTEXT)), record);
   });
 
+  it('a truncated record does not keep the next one from being decrypted', () => {
+    const key = new DataKey(new Uint8Array(32));
+    const record = key.encrypt('a', Buffer.from('input'));
+    for (const bytes of [0, 9, 20]) {
+      assert.throws(() => key.decrypt('a', record.subarray(0, bytes)), { code: 'data_corrupt' });
+      assert.equal(key.decrypt('a', record).toString(), 'input');
+    }
+  });
+
   it('at most 1,024 records that are written at once share a salt, and none shares a nonce', async () => {
     const writer = new DataKey(OLD);
     const records = Array.from({ length: 1_025 }, (_, i) => writer.encrypt(`row ${i}`, PLAINTEXT));

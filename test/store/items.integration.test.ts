@@ -171,6 +171,8 @@ describe('items', () => {
       assert.deepEqual(await events.read('alice', all[count - 1]?.id as string, 5), all.slice(count, count + 5));
     assert.equal(await events.head('alice'), all.at(-1)?.id);
     assert.deepEqual(await column('SELECT count(*)::int FROM events'), [4]);
+    await client.query('DELETE FROM events WHERE seq < 300');
+    await assert.rejects(events.read('alice', STREAM_START, 0), { code: 'events_expired' });
   });
 
   test('reverting the migration gives each item its own values, history and events, and applying it changes none', async () => {

@@ -320,19 +320,17 @@ function hasSingleOutcome(changes: readonly Change[]): boolean {
 /**
  * Returns the events after `cursor` and up to `upto`, except those for which a task's row stands: the assignment and the
  * completion of its last lease. If that lease is live and its row belongs to a later batch, the lease can end before the
- * row is written, so its assignment is returned too.
+ * row is written, so its assignment is returned too. So is that of a task whose completion is recorded, as it is before
+ * state version 6, because an earlier release may have written its row.
  */
 function historyOf({ history, tasks, outbox }: CoordinatorState, cursor: number, upto: number): TaskEvent[] {
-  const events: TaskEvent[] = [];
-  for (const record of history) {
-    const { taskId, kind, index } = record;
-    if (index > upto) break;
-    if (index <= cursor || kind === 'completed') continue;
-    const task = kind === 'assigned' ? tasks.get(taskId) : undefined;
-    const isInRow = task?.epoch === index && (task.phase === 'completed' || outbox.get(taskId) === index);
-    if (!isInRow) events.push(eventOf(record));
+  const records = history.filter(({ index }) => index > cursor && index <= upto);
+  const recordedWhole = new Set(records.filter(({ kind }) => kind === 'completed').map(({ taskId }) => taskId));
+  function isInRow({ taskId, kind, index }: HistoryRecord): boolean {
+    const task = kind === 'assigned' && !recordedWhole.has(taskId) ? tasks.get(taskId) : undefined;
+    return task?.epoch === index && (task.phase === 'completed' || outbox.get(taskId) === index);
   }
-  return events;
+  return records.filter((record) => !isInRow(record)).map(eventOf);
 }
 
 const bytesOf = (text: string | null): Uint8Array | null => (text === null ? null : Buffer.from(text, 'base64'));

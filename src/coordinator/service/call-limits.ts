@@ -11,17 +11,15 @@ const BOUNDS = {
   connections: { base: 64, perWorker: 4 },
   /** A worker needs a task stream, a report stream, a heartbeat, a leader watch and up to eight downloads. */
   'open calls': { base: 64, perWorker: 16 },
-  /** Per window. Every call counts, but of the reports only those for a stale lease. Any worker can hold 980 leases. */
+  /** Per window. Every call counts, but of the reports only those for a stale lease. A worker can hold 1,024 leases. */
   calls: { base: 1_000, perWorker: 1_000 },
-  /** Per window: the stale reports that do not count as calls. The caller passes the worker's credit as `workers`. */
-  'late reports': { base: 0, perWorker: 1 },
   /** Per window: registrations, changes between active and draining, joins and renewals. */
   'Raft entries': { base: 30, perWorker: 2 },
   /** Per window. Each is a Raft entry too, but must not keep a worker from registering or draining. */
   'changes of slots': { base: 5, perWorker: 5 },
 };
 type Bound = keyof typeof BOUNDS;
-type Rate = 'calls' | 'late reports' | 'Raft entries' | 'changes of slots';
+type Rate = 'calls' | 'Raft entries' | 'changes of slots';
 
 export const RATE_WINDOW_MS = 10_000;
 const CALLERS_MAX = 20_000;
@@ -65,12 +63,7 @@ export class CallLimits {
       this.#windowStartMs = this.#now();
       this.#counts.clear();
     }
-    const counts = this.#counts.get(identity) ?? {
-      calls: 0,
-      'late reports': 0,
-      'Raft entries': 0,
-      'changes of slots': 0,
-    };
+    const counts = this.#counts.get(identity) ?? { calls: 0, 'Raft entries': 0, 'changes of slots': 0 };
     if (counts[rate] >= this.max(rate, identity, workers)) return false;
     counts[rate] += 1;
     this.#counts.set(identity, counts);

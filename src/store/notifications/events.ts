@@ -122,13 +122,20 @@ export class EventStore {
   async read(owner: string, position: string, limit: number): Promise<OwnerEvent[]> {
     const events = await readEvents(this.#run, owner, seqOf(position), limit + 1);
     const [first] = events;
-    if (position === STREAM_START && (first === undefined || seqOf(first.id) === 1)) return events.slice(0, limit);
+    if (position === STREAM_START && (first ? seqOf(first.id) === 1 : !(await this.#isPruned(owner))))
+      return events.slice(0, limit);
     if (first?.id === position) return events.slice(1);
     throw new ZkraftError(
       'events_expired',
       `cannot resume after event ${position}: the event has expired, belongs to another owner, or was lost when the database was restored. Open a stream without an event ID, then read the status of your unfinished tasks`,
       { field: 'Last-Event-ID' },
     );
+  }
+
+  /** Returns whether the owner's oldest row is too late to hold its first event. */
+  async #isPruned(owner: string): Promise<boolean> {
+    const oldest = sql<{ seq: string | null }>`SELECT min(seq) AS seq FROM events WHERE owner = ${owner}`;
+    return Number(onlyRow(await this.#run(oldest)).seq) > ROW_EVENTS_MAX;
   }
 
   /**

@@ -263,7 +263,7 @@ export interface SchedulingParts {
   readonly database: Database;
   /** A single-connection pool whose application name is `PROJECTION_CONNECTION`. */
   readonly projection: Database;
-  /** A single-connection pool for the ready-task query, with `enable_sort` off. */
+  /** A single-connection pool for the ready-task query, with planner settings that leave it one plan. */
   readonly queue: Database;
   readonly keyring: Keyring;
   readonly circuits: CircuitStore;

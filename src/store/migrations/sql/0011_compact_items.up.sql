@@ -151,10 +151,9 @@ BEGIN
     FROM unnest(owners) AS name GROUP BY name
   ), ended AS (
     SELECT owner, fence_index, CASE WHEN batch_id IS NULL THEN 'task' ELSE 'item' END AS subject, status, circuit_id, batch_id,
-      error_code, metadata, array_agg(id) AS ids, array_agg(position) AS positions, count(*)::int AS size
-    FROM (
-      SELECT id, owner, fence_index, status, circuit_id, batch_id, position, error_code, metadata
-      FROM changed WHERE status IN ('completed', 'failed', 'cancelled') ORDER BY position) AS outcomes
+      error_code, metadata, count(*)::int AS size,
+      array_agg(id ORDER BY position) AS ids, array_agg(position ORDER BY position) AS positions
+    FROM changed WHERE status IN ('completed', 'failed', 'cancelled')
     GROUP BY fence_index, coalesce(CASE WHEN status = 'completed' THEN batch_id END, id), position / 128,
       owner, status, circuit_id, batch_id, error_code, metadata
     UNION ALL
