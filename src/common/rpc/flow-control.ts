@@ -23,19 +23,20 @@ interface Channel {
 
 const windows = new WeakMap<Http2Session, number>();
 
-function setWindow(session: Http2Session | undefined, bytes: number): void {
+/** Sets the window of each stream, for what this end of a connection receives. */
+export function setWindow(session: Http2Session | undefined, bytes: number): void {
   if (session === undefined || session.destroyed || windows.get(session) === bytes) return;
+  // The window of the whole connection stays wide, because that of each stream is enough to slow a sender down.
+  if (!windows.has(session)) session.setLocalWindowSize(WIDE_WINDOW_BYTES);
   windows.set(session, bytes);
   session.settings({ initialWindowSize: bytes });
-  // The window of the whole connection only grows, because that of each stream is enough to slow a sender down.
-  if (bytes === WIDE_WINDOW_BYTES) session.setLocalWindowSize(bytes);
 }
 
-/** Sets the window for what a server receives on the connection of `call`. */
-export function setServerWindow(call: object, bytes: number): void {
+/** Returns the connection of a server's call. */
+export function sessionOf(call: object): Http2Session | undefined {
   let inner = (call as ServerCall).call;
   while (inner?.nextCall !== undefined) inner = inner.nextCall;
-  setWindow(inner?.stream?.session, bytes);
+  return inner?.stream?.session;
 }
 
 /** Sets the window for what a client receives. */

@@ -707,8 +707,7 @@ export class Scheduler {
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);
-      const workerMs = speeds.of(worker.id, row.circuitDigest) ?? (isBulk ? estimatedMs : undefined);
-      const size = mayChunk ? plannedSize(row, circuit, worker, workerMs) : 1;
+      const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, row.circuitDigest)) : 1;
       plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
@@ -805,7 +804,7 @@ export class Scheduler {
    * were granted.
    *
    * This method only proposes the assignment. After the commit, `assignChunk` in src/coordinator/state/apply.ts
-   * creates the leases, and their `assigned` events make `Leader.#onEvent` in src/coordinator/leader.ts call
+   * creates the leases, and their `assigned` events make `Leader.#onAssigned` in src/coordinator/leader.ts call
    * `Deliveries.send` in src/coordinator/scheduler/deliveries.ts.
    */
   async #lease({ rows: chosen, worker }: Chunk, pass: Pass): Promise<boolean> {

@@ -5,7 +5,7 @@
  * authentication and headers would cost more CPU time than handling the report itself.
  */
 import type { ServerDuplexStream, ServerUnaryCall } from '@grpc/grpc-js';
-import { ELEMENT_BYTES } from '../../common/index.ts';
+import { ELEMENT_BYTES, ZkraftError } from '../../common/index.ts';
 import {
   type AcknowledgeTaskRequest,
   CoordinatorServiceService,
@@ -18,14 +18,14 @@ import {
   type SendReportsResponse,
   SMALL_REPORT_BYTES_MAX,
   type StartTaskRequest,
-  setServerWindow,
+  sessionOf,
   type TaskProof,
   toErrorDetail,
-  WIDE_WINDOW_BYTES,
 } from '../../common/rpc/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { encodeChunk } from './artifact-sender.ts';
 import type { Caller } from './auth.ts';
+import { ReportWindows } from './report-windows.ts';
 import type { Rejections } from './reports.ts';
 import { checkCompletion } from './requests.ts';
 
@@ -46,6 +46,8 @@ export interface ReportStreamsOptions {
   readonly reports: ReportHandlers;
   /** Returns whether the verifier keeps up with the owner of a report's proofs. */
   readonly hasRoom?: (report: ReportCompletionRequest) => boolean;
+  /** Returns the credit of a registered worker. */
+  readonly creditOf?: (workerId: string) => number | undefined;
   /** Authenticates a call, and throws if its credentials are invalid. */
   readonly callerOf: (call: Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext'>) => Caller;
   /** Logs and counts an error, and converts it to a gRPC error. */
@@ -74,12 +76,20 @@ function weightOf({ report, bytes = 0 }: DecodedReport): number {
   );
 }
 
-/** A wide window lets a caller fill more of the leader's memory, so only a worker that proves chunks gets one. */
-const acceptsSeveralProofs = ({ report }: SendReportsRequest, { error, rejected }: SendReportsResponse): boolean =>
-  report?.$case === 'completion' && error === undefined && report.value.proofs.length - rejected.length > 1;
+/** Returns the worker of a completion, if one of its proofs was accepted. */
+function proverOf({ report }: SendReportsRequest, { error, rejected }: SendReportsResponse): string | undefined {
+  const proofs = report?.$case === 'completion' && error === undefined ? report.value.proofs : [];
+  return proofs.length > rejected.length ? proofs[0]?.lease?.workerId : undefined;
+}
+
+const tooManyReports = (): ZkraftError =>
+  new ZkraftError('overloaded', 'two report streams of this connection have reached the limit of unanswered reports', {
+    remedy: 'send all reports on one stream',
+  });
 
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {
-  const { reports, hasRoom, callerOf, recordError } = options;
+  const { reports, hasRoom, creditOf, callerOf, recordError } = options;
+  const windows = new ReportWindows();
 
   function detailOf(kind: keyof ReportHandlers, thrown: unknown): ErrorDetail {
     recordError(reports[kind].method, thrown);
@@ -127,6 +137,8 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
       call.emit('error', recordError('SendReports', thrown));
       return;
     }
+    const session = sessionOf(call);
+    const stream = { isPaused: () => call.isPaused() && !call.cancelled };
     let inFlight = 0;
     let isEnded = false;
     call.on('data', (request: SendReportsRequest) => {
@@ -137,9 +149,13 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
         if (isEnded && inFlight === 0) call.end();
       };
       inFlight += weight;
-      if (inFlight >= IN_FLIGHT_MAX) call.pause();
+      if (inFlight >= IN_FLIGHT_MAX) {
+        call.pause();
+        if (!windows.mayPause(session, stream)) call.emit('error', recordError('SendReports', tooManyReports()));
+      }
       void respond(caller, request).then((response) => {
-        if (acceptsSeveralProofs(request, response)) setServerWindow(call, WIDE_WINDOW_BYTES);
+        const workerId = proverOf(request, response);
+        if (workerId !== undefined) windows.widen(session, workerId, creditOf?.(workerId) ?? 0);
         if (call.cancelled) onWritten();
         else call.write(response, onWritten);
       });

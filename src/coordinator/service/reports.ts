@@ -236,7 +236,7 @@ export class Reports {
 
   /**
    * Proposes the completion, and returns one event for each proof. Every coordinator applies the command with `complete` in
-   * src/coordinator/state/apply.ts. The `completed` events then reach `Leader.#onEvent` in src/coordinator/leader.ts,
+   * src/coordinator/state/apply.ts. The `completed` events then reach `Leader.#onCompleted` in src/coordinator/leader.ts,
    * which has the results written to the database.
    */
   async #commit(verified: readonly VerifiedProof[], stagesMs: StagesMs): Promise<readonly StateEvent[]> {

@@ -53,6 +53,8 @@ export class TaskStreams implements TaskChannel {
   push(workerId: string, message: ReceiveTasksResponse): boolean {
     const stream = this.#streams.get(workerId);
     if (stream === undefined || stream.call.cancelled) return false;
+    // Thousands of leases can end at once. The response to the next heartbeat also tells the worker of those.
+    if (message.event?.$case === 'cancellation' && stream.unread >= UNREAD_MAX / 2) return false;
     if (stream.unread >= UNREAD_MAX) {
       this.end(
         workerId,

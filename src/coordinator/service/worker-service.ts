@@ -7,6 +7,7 @@
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
 import { fromHex, type Logger, type WorkerAdvice, type WorkerFigures, ZkraftError } from '../../common/index.ts';
 import {
+  CHUNK_SIZE_MAX,
   type ChunkRemainders,
   type CoordinatorServiceServer,
   type Lease,
@@ -40,7 +41,6 @@ import {
   mayAct,
   sameLease,
   tasksOf,
-  tasksSharingEpoch,
   taskUnder,
   type Worker,
 } from '../state/index.ts';
@@ -122,6 +122,8 @@ export interface WorkerServiceOptions {
  * registrations.
  */
 const WORKERS_MAX = 10_000;
+/** The proofs of all tasks that a worker can hold, if they all arrive late, take about half of its calls in a window. */
+const STALE_PROOFS_PER_CALL = 16;
 
 /** Maximum duration of a `WatchLeader` call. It applies to a caller that sets no deadline, or a longer one. */
 export const WATCH_MS_MAX = 90_000;
@@ -215,33 +217,39 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     return { method, respond };
   }
 
-  /**
-   * Counts a report on a stale lease as a call, because rejecting it needs a quorum. A worker with credit has more reports
-   * in flight, which an election or a cancelled job makes stale at once.
-   */
-  function countIfStale({ state }: Replica, reported: Lease | undefined, { account, keyHash }: Caller): void {
-    const lease = checkLease(reported);
-    if (taskUnder(state, lease) !== undefined) return;
-    const worker = state.workers.get(lease.workerId);
-    const credit = worker !== undefined && mayAct(worker, keyHash) ? (worker.credit ?? 0) : 0;
-    if (!limits.trySpend('late reports', account, credit)) limits.spend('calls', account);
+  /** Counts one call for every `perCall` units of work, or part of that. */
+  function spendCalls({ account }: Caller, units: number, perCall: number): void {
+    for (let spent = 0; spent < units; spent += perCall) limits.spend('calls', account);
+  }
+
+  /** Counts a report on stale leases as calls, because rejecting it needs a quorum. */
+  function countIfStale({ state }: Replica, reported: readonly { lease: Lease | undefined }[], caller: Caller): void {
+    const stale = reported.filter(({ lease }) => taskUnder(state, checkLease(lease)) === undefined);
+    spendCalls(caller, stale.length, STALE_PROOFS_PER_CALL);
   }
 
   /** Renews the listed assignments, and returns the live tasks of those that have fewer than the worker holds. */
   function renewChunks(
-    { replica, leases }: LeaderContext,
+    { replica: { state }, leases }: LeaderContext,
     workerId: string,
     held: ReadonlyMap<number, number>,
+    caller: Caller,
   ): ChunkRemainders {
     const nowMs = now();
     const chunks: ChunkRemainders['chunks'] = [];
     for (const [epoch, heldTasks] of held) {
-      const live = tasksSharingEpoch(replica.state, { workerId, epoch });
-      for (const task of live) leases.renew(liveLease(task) as LeaseRef, nowMs);
-      if (live.length < heldTasks) chunks.push({ epoch: BigInt(epoch), taskIds: live.map(({ spec }) => spec.id) });
+      const live = state.leases.get(workerId)?.get(epoch) ?? new Set<string>();
+      const [first = ''] = live;
+      const lease = liveLease(state.tasks.get(first));
+      if (lease !== undefined) leases.renew(lease, nowMs);
+      if (live.size >= heldTasks) continue;
+      spendCalls(caller, live.size, CHUNK_SIZE_MAX);
+      chunks.push({ epoch: BigInt(epoch), taskIds: [...live] });
     }
     return { chunks };
   }
+
+  const creditOf = (workerId: string): number | undefined => options.replica()?.state.workers.get(workerId)?.credit;
 
   function hasRoom({ proofs }: ReportCompletionRequest): boolean {
     const leader = options.leader();
@@ -258,7 +266,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       method,
       (request) => request.lease?.workerId,
       ({ replica, reports }, request, caller) => {
-        countIfStale(replica, request.lease, caller);
+        countIfStale(replica, [request], caller);
         return handle(reports, request, caller.keyHash);
       },
     );
@@ -352,7 +360,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       heartbeatIntervalMs: BigInt(options.heartbeatIntervalMs),
       clusterId,
       keep: kept.map(toWire),
-      remainders: chunks && renewChunks(leader, id, chunks),
+      remainders: chunks && renewChunks(leader, id, chunks, caller),
       condition: conditionFor(leader, id),
       followerAddresses: followerAddresses(replica),
     };
@@ -361,9 +369,10 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   async function heartbeat(
     leader: LeaderContext,
     request: SendHeartbeatRequest,
-    { keyHash, account }: Caller,
+    caller: Caller,
   ): Promise<SendHeartbeatResponse> {
     const { replica } = leader;
+    const { keyHash, account } = caller;
     const worker = requireSession(leader, request.workerId, request.sessionId, keyHash);
     const held = checkLeases(request.heldLeases, worker.id);
     const chunks = request.heldChunks && checkChunks(request.heldChunks);
@@ -378,7 +387,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);
       else leader.leases.renew(lease, now());
     }
-    const remainders = chunks && renewChunks(leader, worker.id, chunks);
+    const remainders = chunks && renewChunks(leader, worker.id, chunks, caller);
     if (request.draining && !worker.draining) {
       limits.spend('Raft entries', account);
       await replica.propose({ kind: 'worker_state', workerId: worker.id, to: 'draining' });
@@ -482,7 +491,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
         const { proofs } = request;
         const { replica, reports } = requireLeading();
         requireWorkerId(replica.state, caller, proofs[0]?.lease?.workerId);
-        for (const { lease } of proofs) countIfStale(replica, lease, caller);
+        countIfStale(replica, proofs, caller);
         const rejections = await reports.complete(request, caller.keyHash);
         metrics.add('coordinator_rpc_total', { method: this.method, code: 'ok' }, proofs.length - rejections.size);
         return rejections;
@@ -506,7 +515,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     watchLeader: (call, callback) => unary({ method: 'WatchLeader', respond: () => watchLeader(call) })(call, callback),
     listCircuits: unary(handler('ListCircuits', () => undefined, listCircuits)),
     receiveTasks,
-    sendReports: createReportStreams({ reports, hasRoom, callerOf, recordError }),
+    sendReports: createReportStreams({ reports, hasRoom, creditOf, callerOf, recordError }),
     fetchArtifact,
   };
 }

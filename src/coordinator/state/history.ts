@@ -3,12 +3,13 @@
  *
  * The records are part of the replicated state, so they survive a failover. The number of records normally stays small,
  * because the scheduler stops leasing tasks when too many changes await a database write. As a safeguard, the oldest
- * records are dropped if there are more than `HISTORY_MAX`.
+ * records are dropped if there are more than `historyMax`.
  */
 import type { CoordinatorState, HistoryRecord, StateEvent } from './model.ts';
 import { CREDIT_VERSION } from './versions.ts';
 
-const HISTORY_MAX = 50_000;
+/** The limit by state version. It leaves room for three records of each task that large workers hold. */
+const historyMax = ({ version }: CoordinatorState): number => (version >= CREDIT_VERSION ? 200_000 : 50_000);
 
 /** Appends a history record for each task status change caused by the log entry at `index`. */
 export function recordHistory(state: CoordinatorState, events: readonly StateEvent[], index: number): void {
@@ -22,7 +23,8 @@ export function recordHistory(state: CoordinatorState, events: readonly StateEve
     const record = recordOf(state, event, leaseHolders, index);
     if (record !== undefined) state.history.push(record);
   }
-  if (state.history.length > HISTORY_MAX) state.history.splice(0, state.history.length - HISTORY_MAX);
+  const excess = state.history.length - historyMax(state);
+  if (excess > 0) state.history.splice(0, excess);
 }
 
 /** Removes the records up to log index `upto`, which are now in the database. */
