@@ -158,7 +158,7 @@ BEGIN
       owner, status, circuit_id, batch_id, error_code, metadata
     UNION ALL
     SELECT owner, NULL, 'batch', status, circuit_id, NULL, NULL,
-      (SELECT metadata FROM tasks WHERE batch_id = batches.id ORDER BY position LIMIT 1), ARRAY[id], NULL, 1
+      (SELECT metadata FROM tasks WHERE batch_id = batches.id ORDER BY position LIMIT 1), 1, ARRAY[id], NULL
     FROM batches WHERE id = ANY (ended_batches)
   )
   INSERT INTO events (owner, seq, subject, status, task_id, circuit_id, batch_id, position, error_code, metadata,
