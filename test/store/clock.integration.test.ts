@@ -26,7 +26,7 @@ async function age(ms: number): Promise<void> {
   const { rows } = await client.query(`
     SELECT format('UPDATE %I SET %s', table_name, string_agg(format('%1$I = %1$I - interval ''${ms / 1_000} s''', column_name), ','))
     FROM information_schema.columns
-    WHERE table_schema = current_schema() AND data_type = 'timestamp with time zone'
+    WHERE table_schema = current_schema() AND data_type = 'timestamp with time zone' AND is_updatable = 'YES'
     GROUP BY table_name`);
   for (const { format } of rows) await client.query(format);
 }
