@@ -275,7 +275,9 @@ export class FakeStore implements SchedulingStore {
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
     await this.#roundTrip();
     return [...this.rows.values()]
-      .filter((row) => row.leaseEpoch !== null && (afterId === undefined || row.id > afterId))
+      .filter(
+        (row) => row.leaseEpoch !== null && row.status !== 'completed' && (afterId === undefined || row.id > afterId),
+      )
       .sort((a, b) => (a.id < b.id ? -1 : 1))
       .slice(0, limit)
       .map(({ id, attempt, requestId }) => ({ id, attempt, requestId }));
