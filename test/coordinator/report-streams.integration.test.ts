@@ -7,6 +7,7 @@ import { VERSION } from '../../src/common/index.ts';
 import { type Lease, RemoteError, WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { Scheduler } from '../../src/coordinator/scheduler/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
+import { ReportWindows } from '../../src/coordinator/service/report-windows.ts';
 import { Connection } from '../../src/worker/link/connection.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { startOneWayProxy } from '../support/one-way-proxy.ts';
@@ -204,24 +205,30 @@ describe('SendReports', () => {
     { 'worker.token': 'the-token-of-the-fleet' },
   );
 
-  coordinatorTest(
-    'a worker that has proved a chunk can send a megabyte of reports in one round trip',
-    async (fixture) => {
-      const proxy = await startOneWayProxy(fixture.coordinator.grpcPort);
-      const { connection, chunk } = await holdChunk(fixture, proxy.port);
-      try {
-        await connection.reportCompletion([proved(chunk[0]), proved(chunk[1])]);
-        await connection.acknowledge(chunk[2]);
-        proxy.mute('server');
-        const large = [proved(chunk[0], new Uint8Array(60_000)), proved(chunk[1])];
-        for (let i = 0; i < 20; i++) connection.reportCompletion(large).catch(() => {});
-        await fixture.until(() => proxy.bytesFromClients() > 2 ** 20);
-      } finally {
-        connection.end(new RemoteError('shutting_down', 'over'));
-        proxy.close();
-      }
-    },
-  );
+  coordinatorTest('a worker with credit can send a megabyte of reports in one round trip', async (fixture) => {
+    const proxy = await startOneWayProxy(fixture.coordinator.grpcPort);
+    const { connection, chunk } = await holdChunk(fixture, proxy.port);
+    try {
+      // Earning this credit would take thousands of proofs.
+      const { widen } = ReportWindows.prototype;
+      const credited = mock.method(
+        ReportWindows.prototype,
+        'widen',
+        function (this: ReportWindows, ...[session, id, credit]: Parameters<typeof widen>) {
+          widen.call(this, session, id, 1_000 * credit);
+        },
+      );
+      await connection.reportCompletion([proved(chunk[0]), proved(chunk[1])]).finally(() => credited.mock.restore());
+      await connection.acknowledge(chunk[2]);
+      proxy.mute('server');
+      const large = [proved(chunk[0], new Uint8Array(60_000)), proved(chunk[1])];
+      for (let i = 0; i < 20; i++) connection.reportCompletion(large).catch(() => {});
+      await fixture.until(() => proxy.bytesFromClients() > 2 ** 20);
+    } finally {
+      connection.end(new RemoteError('shutting_down', 'over'));
+      proxy.close();
+    }
+  });
 
   coordinatorTest('a worker sends more proofs at once for as long as the leader has room for them', async (fixture) => {
     const { connection, chunk } = await holdChunk(fixture);

@@ -103,7 +103,7 @@ describe('documentation links', () => {
 function defines(file: string, name: string): boolean {
   if (!existsSync(join(PACKAGE_ROOT, file))) return false;
   const [owner, member] = name.split('.');
-  const start = String.raw`^(export |CREATE )?(async )?(function\*?|class|const|interface|FUNCTION|TRIGGER) ${owner}\b`;
+  const start = String.raw`^(export |CREATE (OR REPLACE )?)?(async )?(function\*?|class|const|interface|FUNCTION|TRIGGER) ${owner}\b`;
   // The formatter indents a declaration's body, and each member by one level.
   const declaration = new RegExp(String.raw`${start}.*(\n( .*)?$)*`, 'm').exec(withoutComments(read(file)))?.[0];
   if (declaration === undefined) return false;
