@@ -98,10 +98,13 @@ describe('task scheduling', () => {
         if (queries === 1) await worker.complete(lease, proofs.proof, proofs.signals);
         return readyTasks(...args);
       };
+      // The leader's periodic diagnosis also reads ready tasks, so count only the passes that do.
+      const passes = () => fixture.coordinator.status().scheduler.pollCycles;
+      const before = passes();
       fixture.submit();
       await worker.assignment(1);
       await sleep(100);
-      assert.equal(queries, 1);
+      assert.equal(passes(), before + 1);
     },
     { 'coordinator.poll_interval': 3_600_000 },
   );
