@@ -38,11 +38,11 @@ export async function launchCoordinator(
   dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation; connectionsMax?: number },
 ): Promise<RunningService> {
   checkListeners(config);
+  const grpcTls = grpcTlsOf(config);
   const otherFiles = VERIFIER_THREAD_FILES * dependencies.verifier.threads;
   const connectionsMax =
     dependencies.connectionsMax ?? fitConnections([COORDINATOR_FILES], config, dependencies.logger, { otherFiles });
   warnAboutOpenAccess(config, dependencies.logger);
-  const grpcTls = grpcTlsOf(config);
   const { promise: done, reject } = withRejection();
   let fatalError: Error | undefined;
   const fail = (error: Error): void => {

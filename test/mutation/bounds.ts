@@ -799,7 +799,7 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/service/report-streams.ts',
-        find: 'if (inFlight >= IN_FLIGHT_MAX) call.pause();',
+        find: 'call.pause();',
         replace: '',
       },
     ],
