@@ -215,7 +215,7 @@ describe('SendReports', () => {
         ReportWindows.prototype,
         'widen',
         function (this: ReportWindows, ...[session, id, credit]: Parameters<typeof widen>) {
-          widen.call(this, session, id, 1_000 * credit);
+          widen.call(this, session, id, 2_000 + credit);
         },
       );
       await connection.reportCompletion([proved(chunk[0]), proved(chunk[1])]).finally(() => credited.mock.restore());

@@ -24,6 +24,7 @@ import {
   toServiceError,
   type WatchLeaderRequest,
   type WatchLeaderResponse,
+  WORKER_LEASES_BASE,
   type WorkerCondition,
 } from '../../common/rpc/index.ts';
 import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
@@ -249,7 +250,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     return { chunks };
   }
 
-  const creditOf = (workerId: string): number | undefined => options.replica()?.state.workers.get(workerId)?.credit;
+  /** Returns the credit that a worker can use. One that lists its leases one by one has none. */
+  const creditOf = (workerId: string): number =>
+    (options.leader()?.fleet.index.get(workerId)?.tasksMax ?? WORKER_LEASES_BASE) - WORKER_LEASES_BASE;
 
   function hasRoom({ proofs }: ReportCompletionRequest): boolean {
     const leader = options.leader();
