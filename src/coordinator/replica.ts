@@ -63,7 +63,7 @@ export class Replica {
   readonly #logger: Logger;
   readonly #versions: StateVersions;
   readonly #listeners = new Set<EventListener>();
-  /** The proposals in progress that are in `APPLIED_AS_PROPOSED`, by the very array that encodes them. */
+  /** Pending commands of the kinds in `APPLIED_AS_PROPOSED`, keyed by the identity of their encoded byte array. */
   readonly #proposed = new Map<Uint8Array, Command>();
   #onLeasedCircuit: ((digest: string) => void) | undefined;
   #state: CoordinatorState = createState();

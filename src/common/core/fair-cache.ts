@@ -61,7 +61,7 @@ export class FairCache<V> {
   /** From least to most recently used. */
   readonly #entries = new Map<string, Entry<V>>();
   readonly #shares = new Map<string | undefined, Share>();
-  /** The entry that was used last, which a further lookup need not move. */
+  /** The most recently used entry. Looking it up again leaves the eviction order unchanged. */
   #newest: Entry<V> | undefined;
   #size = 0;
 

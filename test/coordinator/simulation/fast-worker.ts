@@ -111,7 +111,7 @@ function connectClients({ service, clock: virtual }: Network, oneWayMs: number, 
   }
 }
 
-/** Starts the worker. A process can have one at a time. `kill` stops it without a word to the leader. */
+/** Starts the worker, of which a process can run only one at a time. `kill` stops it without notifying the leader. */
 export async function startFastWorker(
   network: Network,
   { proofsPerSecond, roundTripMs, slots, limits }: FastWorkerSpec,
