@@ -25,6 +25,12 @@ export const NO_COST: CircuitView['cost'] = { keyBytes: 0, proofBytes: 0 };
 /** A worker without failures is `proven` once it has sent this leader a proof. `ejected` includes a worker on trial. */
 export const RELIABILITY = { ejected: 0, failing: 1, new: 2, proven: 3 };
 
+/**
+ * A new worker receives single tasks, and this many quick items of a circuit at a time. Its first proof follows in a moment,
+ * and it then gets chunks, which cost the leader far less than a single task in each of its slots.
+ */
+export const NEW_WORKER_ITEMS_MAX = 8;
+
 export interface TaskView extends CircuitView {
   readonly owner: string;
   /** Whether the task may go only to workers whose invitation names its owner. */
@@ -34,6 +40,8 @@ export interface TaskView extends CircuitView {
   readonly failures: readonly Failure[];
   /** Whether the task has used so many attempts that, with the default limit, only one is left. */
   readonly isAtRisk?: boolean;
+  /** Whether the task is the first attempt at a batch item whose proof is quick. */
+  readonly isQuickItem?: boolean;
 }
 
 export interface WorkerView {
@@ -173,7 +181,7 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
     task.cost.keyBytes + task.cost.proofBytes <= worker.memoryBytes;
 
   const candidates: SchedulingPolicy['candidates'] = (task, workers) => {
-    const able = workers.filter((worker) => canRun(task, worker) && worker.admits(task));
+    const able = workers.filter((worker) => canRun(task, worker) && worker.admits(task) && !mustWait(task, worker));
     if (task.failures.length === 0) return able;
     const tier = Math.max(...able.map((worker) => retryTier(worker, task)));
     const best = able.filter((worker) => retryTier(worker, task) === tier);
@@ -202,6 +210,11 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
       candidates(task, workers).find(({ isConnected, isReserved }) => isConnected && !isReserved),
   };
 }
+
+const mustWait = (task: TaskView, { running, reliability }: WorkerView): boolean =>
+  task.isQuickItem === true &&
+  (running.get(task.circuitDigest) ?? 0) >= NEW_WORKER_ITEMS_MAX &&
+  reliability(task) === RELIABILITY.new;
 
 /**
  * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: connected workers,

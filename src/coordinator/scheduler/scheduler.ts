@@ -17,7 +17,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../../common/index.ts';
-import { FairCache, SharedResource, ZkraftError } from '../../common/index.ts';
+import { FairCache, QUICK_PROOF_MS, SharedResource, ZkraftError } from '../../common/index.ts';
 import {
   type ReadyFilter,
   type ReadyTask,
@@ -699,11 +699,13 @@ export class Scheduler {
     const isBulk = row.batchItem !== undefined && this.#bulk.has(row.owner, now());
     const estimatedMs = speeds.estimateMs(circuit);
     // Short chunks inflate the estimate, because it includes their time in transit, and would then stay short.
-    const proofMs = isBulk ? Math.min(estimatedMs, circuit.cost.witnessMs + circuit.cost.proveMs) : estimatedMs;
+    const lowestMs = Math.min(estimatedMs, circuit.cost.witnessMs + circuit.cost.proveMs);
+    const proofMs = isBulk ? lowestMs : estimatedMs;
     const joinsFirst = !isRetry && (fleet.index.freeSlots === 0 || plan.prefersJoining(row, proofMs, isBulk));
     if (joinsFirst && plan.join(row)) return this.#joined(account);
 
-    const task = taskViewOf(row, circuit);
+    const isQuickItem = !isRetry && row.batchItem !== undefined && lowestMs < QUICK_PROOF_MS;
+    const task = { isQuickItem, ...taskViewOf(row, circuit) };
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);

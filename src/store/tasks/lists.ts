@@ -50,7 +50,7 @@ export const pageWith = (column: Sql, value: Sql, { time, id, limit, follows, di
 const withLastBits = (id: Sql, digits: '0000' | 'ffff'): Sql =>
   sql`overlay(${id}::text PLACING '${raw(digits)}' FROM 33)::uuid`;
 
-/** The predicate of `tasks_status_idx`. */
+/** The predicate of `tasks_status_idx`. It implies that of `tasks_owner_status_idx`. */
 export const HAS_STATUS_ENTRY = sql`(request_id IS NOT NULL OR status IN ('failed', 'cancelled'))`;
 
 /**
@@ -79,13 +79,15 @@ export const tasksByTime = (bounds: PageBounds, condition: Sql): Sql => sql`
   (SELECT * FROM tasks WHERE request_id IS NOT NULL AND ${condition} AND ${pageOf(bounds)})
   UNION ALL ${inheritingItems(bounds, condition)}`;
 
-/** Returns a query for at least those tasks of a page of all owners that `tasks_status_idx` omits. */
-function itemsByStatus(bounds: PageBounds, status: string): Sql {
-  if (status === 'pending') return inheritingItems(bounds, sql`status = 'open'`, sql`status = 'pending'`);
-  if (status === 'completed') return inheritingItems(bounds, sql`completed > 0`, sql`status = 'completed'`);
+/** Returns a query for at least those tasks of a page that the indexes by status omit. */
+function itemsByStatus(bounds: PageBounds, status: string, ofOwner: Sql): Sql {
+  if (status === 'pending') return inheritingItems(bounds, sql`${ofOwner} AND status = 'open'`, sql`status = 'pending'`);
+  if (status === 'completed')
+    return inheritingItems(bounds, sql`${ofOwner} AND completed > 0`, sql`status = 'completed'`);
   // The leader limits the number of leases.
   return sql`SELECT * FROM (SELECT * FROM tasks WHERE status IN ('assigned', 'in_progress') ORDER BY id OFFSET 0) AS leased
-    WHERE request_id IS NULL AND ${status}::text IN ('assigned', 'in_progress')`;
+    WHERE request_id IS NULL AND ${ofOwner} AND status = ${status} AND ${status}::text IN ('assigned', 'in_progress')
+      AND ${pageOf(bounds)}`;
 }
 
 export interface TaskPage extends PageQuery {
@@ -100,8 +102,10 @@ export function tasksOfPage(page: TaskPage): Sql {
   const ofOwner = owner === undefined ? sql`true` : sql`owner = ${param(owner)}`;
   if (status === undefined) return sql`(${tasksByTime(bounds, ofOwner)}) AS tasks`;
   const first = (condition: Sql, column = sql`status`): Sql =>
-    sql`(SELECT * FROM tasks WHERE ${condition} AND ${pageWith(column, param(status), bounds)})`;
-  if (owner === undefined)
-    return sql`(${first(HAS_STATUS_ENTRY, sql`status COLLATE "C"`)} UNION ALL ${itemsByStatus(bounds, status)}) AS tasks`;
-  return sql`(${first(sql`${ofOwner} AND is_item`)} UNION ALL ${first(sql`${ofOwner} AND NOT is_item`)}) AS tasks`;
+    sql`(SELECT * FROM tasks WHERE ${HAS_STATUS_ENTRY} AND ${condition} AND ${pageWith(column, param(status), bounds)})`;
+  const indexed =
+    owner === undefined
+      ? first(ofOwner, sql`status COLLATE "C"`)
+      : sql`${first(sql`${ofOwner} AND is_item`)} UNION ALL ${first(sql`${ofOwner} AND NOT is_item`)}`;
+  return sql`(${indexed} UNION ALL (${itemsByStatus(bounds, status, ofOwner)})) AS tasks`;
 }

@@ -148,14 +148,14 @@ LEFT JOIN (
      ORDER BY created_at DESC, id DESC LIMIT 1000)
     UNION ALL
     (SELECT items.* FROM (
-       SELECT DISTINCT owner FROM (
-         SELECT owner FROM batches WHERE group_key IS NOT NULL AND status = 'open' AND created_at > ${RECENT_SINCE}
+       SELECT DISTINCT owner, priority FROM (
+         SELECT owner, priority FROM batches WHERE group_key IS NOT NULL AND status = 'open' AND created_at > ${RECENT_SINCE}
          ORDER BY created_at DESC LIMIT 200) AS newest
      ) AS submitters, LATERAL (
        SELECT owner, circuit_digest, created_at FROM tasks
-       WHERE owner = submitters.owner AND is_item AND request_id IS NULL AND status <= 'pending'
-         AND (status, created_at) > ('pending', ${RECENT_SINCE})
-       ORDER BY status DESC, created_at DESC LIMIT (SELECT 1000)
+       WHERE status = 'pending' AND owner COLLATE "C" = submitters.owner AND priority = submitters.priority
+         AND created_at > ${RECENT_SINCE} AND request_id IS NULL
+       ORDER BY created_at DESC LIMIT (SELECT 1000)
      ) AS items LIMIT 1000)) AS newest
   GROUP BY 1, 2) AS recent USING (owner, circuit_digest)`;
 
@@ -217,13 +217,15 @@ WITH moved AS (
   UPDATE cluster SET cursor = ${cursor}
   WHERE cluster_id = ${from.clusterId} AND generation = ${from.generation} AND cursor = ${from.cursor} RETURNING generation
 ), decided AS (
-  SELECT * FROM ${changesOf(rows)}
+  SELECT * FROM ${changesOf(rows, events)}
 ), written AS (
   UPDATE tasks SET
     status = decided.status, attempt = decided.attempt, worker_id = decided.worker_id,
     lease_epoch = CASE WHEN decided.status IN ('assigned', 'in_progress') OR decided.assigned_at IS NOT NULL
       THEN decided.lease_epoch END,
     assigned_at = decided.assigned_at, not_before = decided.not_before, started_at = decided.started_at,
+    started_index = coalesce(decided.started_index, CASE WHEN decided.assigned_at IS NOT NULL
+      AND (tasks.fence_generation, tasks.lease_epoch) = (moved.generation, decided.lease_epoch) THEN tasks.started_index END),
     completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
     error_code = decided.error_code, error_message = decided.error_message,
     failures = coalesce(decided.failures::jsonb, tasks.failures),
@@ -233,7 +235,7 @@ WITH moved AS (
   -- With a separate condition on the status, the planner could expect few unfinished tasks, and scan for them.
   WHERE tasks.id = decided.id AND CASE WHEN tasks.status NOT IN ('completed', 'failed', 'cancelled')
     THEN (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index) END
-  RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms,
+  RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, tasks.started_index, decided.proving_ms,
     ${isTraced ? TRACED_JSON : sql`NULL::json`} AS traced
 ), statistics AS (${countOutcomes(sql`written`)}
 ), counted AS (
@@ -250,11 +252,13 @@ WITH moved AS (
   SELECT events.task_id, moved.generation, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
          events.message, events.request_id
   FROM moved, ${eventsOf(events)}
+  WHERE (events.kind <> 'started'
+      OR (events.task_id, events.log_index) NOT IN (SELECT id, started_index FROM written WHERE started_index IS NOT NULL))
   -- A finished task can be deleted at any time, which would leave its new event behind. Lock such a task, or skip its event
   -- if the deletion has begun. Do not lock unfinished tasks: a locking read omits rows that this statement has updated.
-  WHERE events.task_id IN (SELECT id FROM written)
-    OR (SELECT status NOT IN ('completed', 'failed', 'cancelled') FROM tasks WHERE tasks.id = events.task_id)
-    OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED)
+    AND (events.task_id IN (SELECT id FROM written)
+      OR (SELECT status NOT IN ('completed', 'failed', 'cancelled') FROM tasks WHERE tasks.id = events.task_id)
+      OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED))
   ON CONFLICT DO NOTHING
 )
 SELECT (SELECT json_agg(traced) FROM written WHERE traced IS NOT NULL) AS traced FROM moved`;
@@ -616,7 +620,17 @@ function newestPerTask(rows: readonly TaskProjection[]): readonly TaskProjection
   return [...newest.values()];
 }
 
-const changesOf = (rows: readonly TaskProjection[]): Sql =>
+/** Returns, for each row, the log index of the event `started` of its lease, if that is among `events`. */
+function startsOf(rows: readonly TaskProjection[], events: readonly TaskEvent[]): (number | null)[] {
+  const starts = new Map(events.filter(({ kind }) => kind === 'started').map((event) => [event.taskId, event]));
+  return rows.map(({ taskId, leaseEpoch, assignedAtMs, startedAtMs }) => {
+    const start = starts.get(taskId);
+    if (start === undefined || leaseEpoch === null || typeof assignedAtMs !== 'number') return null;
+    return start.logIndex > leaseEpoch && start.atMs === startedAtMs ? start.logIndex : null;
+  });
+}
+
+const changesOf = (rows: readonly TaskProjection[], events: readonly TaskEvent[]): Sql =>
   unnest('row', {
     id: sql`${plainArray(rows.map((row) => row.taskId))}::uuid[]`,
     fence_index: sql`${plainArray(rows.map((row) => row.fenceIndex))}::bigint[]`,
@@ -627,6 +641,7 @@ const changesOf = (rows: readonly TaskProjection[]): Sql =>
     assigned_at: sql`${timeArray(rows.map((row) => row.assignedAtMs))}::timestamptz[]`,
     not_before: sql`${timeArray(rows.map((row) => row.notBeforeMs))}::timestamptz[]`,
     started_at: sql`${timeArray(rows.map((row) => row.startedAtMs))}::timestamptz[]`,
+    started_index: sql`${plainArray(startsOf(rows, events))}::bigint[]`,
     completed_at: sql`${timeArray(rows.map((row) => row.completedAtMs))}::timestamptz[]`,
     proof: sql`${bytesArray(rows.map((row) => row.proof))}::bytea[]`,
     public_signals: sql`${bytesArray(rows.map((row) => row.publicSignals))}::bytea[]`,
