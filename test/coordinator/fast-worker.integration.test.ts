@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { Replica } from '../../src/coordinator/replica.ts';
+import { NEW_WORKER_ITEMS_MAX } from '../../src/coordinator/scheduler/policy.ts';
 import { CallLimits, type LeaderContext } from '../../src/coordinator/service/index.ts';
 import { CREDIT_VERSION, liveLease, tasksOf } from '../../src/coordinator/state/index.ts';
+import type { ScheduledVersion } from '../../src/store/index.ts';
 import { type FastWorkerSpec, startFastWorker, submitValid } from './simulation/fast-worker.ts';
-import { MINUTE, Network, SECOND } from './simulation/network.ts';
+import { MINUTE, Network, SECOND, scenario } from './simulation/network.ts';
 import type { SimulatedTask } from './simulation/store.ts';
 
 /** With 16 threads, a GPU of this speed asks for 56 slots: one for each thread, and chunks of 128 for a second of work. */
@@ -157,3 +159,46 @@ test('a worker that lists its leases one by one holds 980 tasks, whatever it has
     const most = await mostHeld(network, tasks, () => tasksOf(network.state, worker.id).length);
     assert.ok(most > 900 && most <= 980, `${most} leases`);
   }));
+
+/** Submits quick proofs as the items of a batch. */
+function submitItems(network: Network, circuit: ScheduledVersion, count: number): SimulatedTask[] {
+  const tasks = network.submit('alice', circuit, count);
+  for (const [position, { row }] of tasks.entries()) Object.assign(row, { batchItem: { batchId: 'b', position } });
+  return tasks;
+}
+
+scenario(
+  'a new worker gets a few quick items until its first proof, but other tasks for all slots',
+  async (network) => {
+    const [worker] = await network.join({ slots: 64, memoryBytes: 2 ** 40, misbehave: () => 'stall' });
+    await network.clock.sleep(SECOND);
+    const items = submitItems(network, network.circuit(20), 500);
+    await network.clock.sleep(SECOND);
+    assert.equal(tasksOf(network.state, worker.id).length, NEW_WORKER_ITEMS_MAX);
+    submitItems(network, network.circuit(5_000), 20);
+    await network.clock.sleep(SECOND);
+    assert.equal(tasksOf(network.state, worker.id).length, NEW_WORKER_ITEMS_MAX + 20);
+    worker.reportProofs(items.slice(0, 1), {});
+    await network.clock.sleep(SECOND);
+    assert.ok(tasksOf(network.state, worker.id).length > 64);
+  },
+);
+
+scenario(
+  "an unmeasured worker's chunks are as short as an unmeasured cost requires, however fast the fleet is",
+  async (network) => {
+    const circuit = network.circuit(20, 'alice');
+    Object.assign(circuit.cost, { measured: false });
+    const [slow] = await network.join({ slots: 1 });
+    await network.finish(network.submit('alice', network.circuit(30, 'alice'), 1), MINUTE);
+    slow.misbehave = () => 'stall';
+    const blocker = network.submit('alice', network.circuit(40, 'alice'), 1);
+    await network.until(() => tasksOf(network.state, slow.id).length === 1, MINUTE);
+    await network.join({ slots: 8, slowdown: 0.1 });
+    const items = submitItems(network, circuit, 20_000);
+    await network.until(() => completed(items) > 2_000, MINUTE);
+    slow.reportProofs(blocker, {});
+    await network.clock.sleep(200);
+    assert.equal(tasksOf(network.state, slow.id).length, 4);
+  },
+);

@@ -661,6 +661,23 @@ describe('task event history', () => {
   const historyOf = (c: StateFixture) =>
     c.state.history.map(({ index, kind, attempt, workerId, code }) => [index, kind, attempt, workerId, code]);
 
+  test('an entry that exceeds the limit of the state version drops the oldest records', () => {
+    const kept = [CREDIT_VERSION - 1, CREDIT_VERSION].map((to) => {
+      const c = new StateFixture();
+      c.do({ kind: 'version_raised', to });
+      c.worker('a');
+      c.assign(T1, 'a');
+      const [record = assert.fail()] = c.state.history;
+      while (c.state.history.length < 200_000) c.state.history.push(record);
+      apply(c.state, { kind: 'task_started', lease: c.lease(T1), nowMs: c.nowMs }, c.index + 1);
+      return [c.state.history.length, c.state.history.at(-1)?.kind];
+    });
+    assert.deepEqual(kept, [
+      [50_000, 'started'],
+      [200_000, 'started'],
+    ]);
+  });
+
   test('the event history records each change once with its worker and error code, and skips commands that have no effect', () => {
     const c = new StateFixture();
     c.worker('w1');

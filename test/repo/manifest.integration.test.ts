@@ -10,7 +10,7 @@ import { filesUnder, packageOf, read } from './source-tree.ts';
 const PINNED = {
   '@electric-sql/pglite': 'the main loop and timers, in embedded-thread.ts',
   '@grpc/grpc-js':
-    'connectors, servers and streams, in channel-sockets.ts, flow-control.ts, http2.ts, rejections.ts and artifact-sender.ts, and a subclass of ServerCredentials, in grpc-server.ts',
+    'connectors, servers and streams, in channel-sockets.ts, http2.ts, rejections.ts and artifact-sender.ts, and a subclass of ServerCredentials, in grpc-server.ts',
   circom2: 'circom.wasm and the bindings of its runner, in compile.ts',
   circomlib: 'the text of the Poseidon templates, in compile.ts',
   pg: "a client's connection, host and process ID, in store/connection.ts, its TLS option and authentication events, in store/connection-tls.ts, and a query's handler of COPY data, in store/database.ts",

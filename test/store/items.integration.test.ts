@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { describe, test } from 'node:test';
 import type { Client } from 'pg';
+import { TASK_STATUSES } from '../../src/common/index.ts';
 import {
   type ListPosition,
   migrate,
@@ -106,11 +107,14 @@ describe('items', () => {
     }
     const sorted = (condition: string) => column(`SELECT id FROM tasks WHERE ${condition} ORDER BY created_at, id`);
     for (const limit of [1, 3, 100]) {
-      for (const filter of [{}, { circuitId: 'merkle-8' }]) {
-        const list = (isOldestFirst: boolean) =>
-          readAll(async (after) => (await store.tasks.list('alice', { ...filter, after, limit, isOldestFirst })).rows);
-        assert.deepEqual(await list(true), await sorted(`owner = 'alice'`));
-        assert.deepEqual((await list(false)).reverse(), await sorted(`owner = 'alice'`));
+      for (const status of [undefined, ...TASK_STATUSES]) {
+        const expected = await sorted(`owner = 'alice' AND status = ${status ? `'${status}'` : 'status'}`);
+        for (const circuitId of [undefined, 'merkle-8']) {
+          const query = { status, circuitId, limit };
+          const list = (isOldestFirst: boolean) =>
+            readAll(async (after) => (await store.tasks.list('alice', { ...query, after, isOldestFirst })).rows);
+          assert.deepEqual([await list(true), (await list(false)).reverse()], [expected, expected]);
+        }
       }
       for (const [filter, condition] of [
         [{}, 'true'],
@@ -150,6 +154,24 @@ describe('items', () => {
       ...event(undisturbed, 1, 'assigned'),
       requestId: 'request-a',
     });
+  });
+
+  test("a row stands for its lease's start, which is stored if the lease is lost or the migration is reverted", async () => {
+    const { items } = await insert('a', 3);
+    const [slow, quick, lost] = items;
+    const started = { ...lease(1), startedAtMs: ASSIGNED_MS + 2 };
+    const running = (id: string) => assigned(id, 2, { ...started, status: 'in_progress' });
+    const starts = items.map((id) => event(id, 2, 'started'));
+    await project([running(slow), completed(quick, 3, started), running(lost)], starts);
+    await project([completed(slow, 3, started)]);
+    assert.deepEqual(await column('SELECT kind FROM task_events'), []);
+    await project([completed(lost, 5, lease(4, 2))], [event(lost, 3, 'retry_scheduled')]);
+    const whole = ['1 assigned 1', '2 started 1', '3 completed 1'];
+    const retried = ['1 assigned 1', '2 started 1', '3 retry_scheduled 1', '4 assigned 2', '5 completed 2'];
+    assert.deepEqual(await Promise.all(items.map(historyOf)), [whole, whole, retried]);
+    await migrate(url, 'down', { to: 11 });
+    await migrate(url, 'up');
+    assert.deepEqual(await Promise.all(items.map(historyOf)), [whole, whole, retried]);
   });
 
   test('items that complete together have consecutive events, wake their waiters, and a stream resumes after any', async () => {

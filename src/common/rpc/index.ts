@@ -2,7 +2,6 @@
 export * from './channel-sockets.ts';
 export * from './connections.ts';
 export * from './errors.ts';
-export * from './flow-control.ts';
 export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';
 export {
@@ -16,6 +15,7 @@ export {
   type WorkerCertificate,
 } from './gen/zkraft/v1/join.ts';
 export * from './gen/zkraft/v1/worker.ts';
+export * from './http2.ts';
 export * from './own-user.ts';
 export * from './worker-key.ts';
 

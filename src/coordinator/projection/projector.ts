@@ -37,7 +37,7 @@ const BATCH_BYTES = 1024 * 1024;
  * The interval between the starts of two writes grows with the size of the first, because a statement's fixed cost is that
  * of dozens of rows. A full batch is written at once, and the outcome of a single task after the minimum.
  */
-const INTERVAL = { msMin: 20, msPerRow: 3, msMax: 200 };
+const INTERVAL = { msMin: 20, msPerRow: 3, msMax: 500 };
 /**
  * Maximum rows per SQL statement. A batch can exceed this limit and need several statements, because the changes of one
  * Raft log entry are never split between batches, and an entry such as `outbox_refilled` can change every task.

@@ -9,9 +9,9 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Server } from '@grpc/grpc-js';
 import { LRUCache } from 'lru-cache';
+import { http2ServersOf } from '../../common/rpc/index.ts';
 import type { Refusal } from '../node/ports.ts';
 import { describeTlsFailure, tlsFailureIn } from './connection-errors.ts';
-import { http2ServersOf } from './http2.ts';
 
 export const REJECTIONS_MAX = 16;
 const LOG_INTERVAL_MS = 60_000;

@@ -8,7 +8,13 @@
  */
 import { Metadata, Server, type ServerInterceptingCall } from '@grpc/grpc-js';
 import { hostOf, isLoopback, type Logger, ZkraftError } from '../../common/index.ts';
-import { ConnectionListener, Connections, ownUserInterceptor, raftPeer } from '../../common/rpc/index.ts';
+import {
+  ConnectionListener,
+  Connections,
+  ownUserInterceptor,
+  raftPeer,
+  setServerWindow,
+} from '../../common/rpc/index.ts';
 import type { PeerMessage, SnapshotMessage } from '../core/index.ts';
 import type { Member } from '../membership/members.ts';
 import type { ConnectTransport, NodeTransport, PeerIdentity, PeerLink, Refusal, TransportHost } from '../node/ports.ts';
@@ -16,7 +22,6 @@ import type { NodeId } from '../types.ts';
 import { ownCertificateProblem } from './connection-errors.ts';
 import { dial, FRAME_OVERHEAD_BYTES, keepaliveOptions } from './dial.ts';
 import { checkName, checkVersion, decodeIdentity, PROTOCOL_VERSION } from './handshake.ts';
-import { setReceiveWindow } from './http2.ts';
 import { IncomingStreams } from './incoming.ts';
 import { Link, type LinkTarget } from './link.ts';
 import type { TransportObserver } from './options.ts';
@@ -109,7 +114,7 @@ class GrpcTransport implements NodeTransport {
       ],
     });
     this.#listener = new ConnectionListener(this.#server, serverCredentials(security), connections);
-    setReceiveWindow(this.#server, WINDOW_BYTES);
+    setServerWindow(this.#server, WINDOW_BYTES);
     this.#server.addService(raftPeer.RaftPeerServiceService, this.#incoming.service);
     options.addServices?.(this.#server);
     if (security.mode === 'insecure') {

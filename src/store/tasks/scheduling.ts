@@ -79,7 +79,7 @@ export interface TaskProjection {
   readonly workerId: string | null;
   /** Index of the Raft log entry that granted the live lease, or the lease that completed the task. */
   readonly leaseEpoch: number | null;
-  /** Time of that entry. With it, the row stands for that lease's events `assigned` and `completed` in the task's history. */
+  /** Time of that entry. With it, the row stands for that lease's events in the task's history. */
   readonly assignedAtMs?: number | null;
   /** End of the retry backoff, in Unix milliseconds on the leader's clock. */
   readonly notBeforeMs: number | null;
