@@ -12,6 +12,7 @@ import { type ListPosition, tasksOfPage } from './lists.ts';
 import {
   itemsOf,
   SUCCESSORS_COLUMN,
+  selectTasks,
   TASK_COLUMNS,
   type TaskColumns,
   type TaskEvent,
@@ -137,11 +138,12 @@ export class TaskControl {
         : sql`((SELECT * FROM tasks WHERE ${ofRequest} OFFSET 0) UNION ALL (
             SELECT items.* FROM batches, ${itemsOf(sql`batches.id`)}
             WHERE batches.group_key IS NOT NULL AND batches.${ofRequest} AND items.request_id IS NULL OFFSET 0)) AS tasks`;
-    const list = sql<TaskColumns>`
-      SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN} FROM ${source}
+    const page = sql`
+      SELECT * FROM ${source}
       WHERE (${wanted.status}::text IS NULL OR status = ${wanted.status}) AND ${isOwnedBy(owner)}
         AND (${wanted.before}::timestamptz IS NULL OR (created_at, id) < (${wanted.before}, ${before?.id}::uuid))
       ORDER BY created_at DESC, id DESC LIMIT ${limit}`;
+    const list = sql<TaskColumns>`${selectTasks(page)} ORDER BY created_at DESC, id DESC`;
     const rows = await this.#database.query('listing tasks', list);
     return rows.map(taskRowOf);
   }

@@ -25,10 +25,11 @@ export const itemsOf = (batchId: Sql): Sql =>
 
 export const HEX_DIGEST_COLUMN = sql`encode(circuit_digest, 'hex') AS circuit_digest`;
 
-export const SUMMARY_COLUMNS = sql`id, owner, circuit_id, priority, attempt, created_at, batch_id, position, failures,
-  ${inheritedColumn('payload')}, ${inheritedColumn('request_id')}, ${inheritedColumn('trees')}, ${HEX_DIGEST_COLUMN},
+const summaryColumns = (column: typeof inheritedColumn): Sql => sql`id, owner, circuit_id, priority, attempt, created_at,
+  batch_id, position, failures, ${column('payload')}, ${column('request_id')}, ${column('trees')}, ${HEX_DIGEST_COLUMN},
   traceparent, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at,
   cancel_requested_by, resubmitted_from, metadata`;
+export const SUMMARY_COLUMNS = summaryColumns(inheritedColumn);
 export interface SummaryColumns {
   readonly id: string;
   readonly owner: string;
@@ -65,7 +66,16 @@ export interface SummaryColumns {
   readonly metadata: Metadata | null;
 }
 
-export const TASK_COLUMNS = sql`${SUMMARY_COLUMNS}, proof, public_signals, link, stages_ms, proving_ms`;
+const RESULT_COLUMNS = sql`proof, public_signals, link, stages_ms, proving_ms`;
+export const TASK_COLUMNS = sql`${SUMMARY_COLUMNS}, ${RESULT_COLUMNS}`;
+
+/** Selects `TASK_COLUMNS` and `SUCCESSORS_COLUMN` for many tasks. It reads an item's batch once, and not for each value. */
+export const selectTasks = (page: Sql) => sql<TaskColumns>`
+  SELECT ${summaryColumns((name) => raw(`coalesce(${name}, batch_${name}) AS ${name}`))}, ${RESULT_COLUMNS}, ${SUCCESSORS_COLUMN}
+  FROM (${page}) AS tasks LEFT JOIN LATERAL (
+    SELECT payload, request_id, trees FROM batches WHERE id = tasks.batch_id OFFSET 0
+  ) AS batch (batch_payload, batch_request_id, batch_trees) ON true`;
+
 export interface TaskColumns extends SummaryColumns {
   /** Groth16 proof of a completed task, in the 256-byte encoding of worker.proto. */
   readonly proof: Buffer | null;
