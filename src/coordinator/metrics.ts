@@ -95,7 +95,7 @@ export const COORDINATOR_METRICS = {
   coordinator_verify_batch_proofs: {
     type: 'histogram',
     help: 'Number of proofs per verification batch.',
-    buckets: [1, 2, 4, 8, 16, 32, 64],
+    buckets: [1, 2, 4, 8, 16, 32, 64, 256],
   },
   coordinator_verify_waiting: { type: 'gauge', help: 'Proofs waiting in the verification queue.' },
   coordinator_assignments_total: {

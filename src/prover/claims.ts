@@ -6,6 +6,8 @@ import type { Groth16Proof, ZkraftError } from '../common/core/index.ts';
  * delay other calls and divide less evenly among threads.
  */
 export const BATCH_SLICE = 64;
+/** Maximum number of proofs in a call of `verifyPacked`. */
+export const PACKED_MAX = 4 * BATCH_SLICE;
 
 /**
  * The value of an input signal: anything that `BigInt()` converts (including number objects such as BN), an array or

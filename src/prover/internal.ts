@@ -31,7 +31,7 @@ export {
 export { checkProvableLeaf } from './circuits/merkle/statements.ts';
 export { sparseCircuitId, sparseInput, sparsePathFromJson } from './circuits/sparse.ts';
 export * from './circuits/transition/index.ts';
-export { BATCH_SLICE } from './claims.ts';
+export { BATCH_SLICE, PACKED_MAX } from './claims.ts';
 export {
   decodeProofUnchecked,
   encodeWtns,

@@ -29,7 +29,7 @@ import {
   resolveStatement,
   statementInput,
 } from './circuits/merkle/statements.ts';
-import { BATCH_SLICE } from './claims.ts';
+import { BATCH_SLICE, PACKED_MAX } from './claims.ts';
 import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey, checkVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
@@ -336,7 +336,7 @@ export class PooledProver implements Prover {
     items: readonly PackedClaim[],
     signal?: AbortSignal,
   ): Promise<readonly BadProof[]> {
-    invariant(items.length <= BATCH_SLICE, 'packed claims must fit in one slice');
+    invariant(items.length <= PACKED_MAX, 'packed claims must fit in one call');
     checkVerificationKey(key);
     const call = { kind: 'verify-packed', verificationKey: key, items } as const;
     // A thread runs the handler 'verify-packed' of `commonCalls` in src/prover/backends/common-calls.ts.

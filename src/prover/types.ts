@@ -416,7 +416,7 @@ export interface Prover extends AsyncDisposable {
     options?: VerifyOptions,
   ): Promise<readonly BadProof[]>;
   /**
-   * The leader's `verifyBatch`, for at most `BATCH_SLICE` items. A thread decodes them, and repeats its rejections with the
+   * The leader's `verifyBatch`, for at most `PACKED_MAX` items. A thread decodes them, and repeats its rejections with the
    * BigInt verifier, which is 50 times slower.
    * @internal
    */

@@ -9,7 +9,13 @@ import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { VerificationQueue, type VerificationResult } from '../../src/coordinator/service/verification-queue.ts';
-import { BATCH_SLICE, type BadProof, type PackedClaim, type VerificationKey } from '../../src/prover/internal.ts';
+import {
+  BATCH_SLICE,
+  type BadProof,
+  PACKED_MAX,
+  type PackedClaim,
+  type VerificationKey,
+} from '../../src/prover/internal.ts';
 
 const WAIT_MS = 30;
 /**
@@ -158,6 +164,19 @@ const verifyOne = (queue: VerificationQueue, workerId: string): Promise<Verifica
 const numbered = (worker: string, count: number) => Array.from({ length: count }, (_, i) => `${worker}.${i}`);
 
 describe('verification batching', () => {
+  it('a backlog is verified in longer batches, unless another owner waits or a thread would be left without one', async () => {
+    async function nextBatchOf(threads: number, owners: readonly string[]): Promise<number | undefined> {
+      const fixture = new QueueFixture(threads, 10_000);
+      await fixture.grantCredit(['a'], 2 * PACKED_MAX);
+      for (const owner of owners) void fixture.report(numbered('a', PACKED_MAX / 2), 'c', owner);
+      for (const batch of [...fixture.batches]) await batch.settle();
+      return fixture.last.names.length;
+    }
+    const [one, two] = [Array(3).fill('alice'), ['alice', 'alice', 'bob']];
+    const sizes = [await nextBatchOf(1, one), await nextBatchOf(1, two), await nextBatchOf(2, one)];
+    assert.deepEqual(sizes, [PACKED_MAX, BATCH_SLICE, BATCH_SLICE]);
+  });
+
   it('proofs that arrive while the verifier is busy form batches of up to 64, in arrival order', async () => {
     const fixture = new QueueFixture();
     await fixture.grantCredit(['a', 'b'], 64);

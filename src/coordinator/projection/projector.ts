@@ -272,14 +272,15 @@ export class Projector {
     for (;;) {
       const { changes, upto, isFull } = collect(replica.state, cursor);
       const intervalMs = hasSingleOutcome(changes) ? msMin : Math.max(msMin, Math.min(msMax, msPerRow * lastRows));
-      const leftMs = atMs + intervalMs - performance.now();
-      if (leftMs <= 0 || isFull || upto === 0 || this.#closed) {
+      const leftMs = (): number => atMs + intervalMs - performance.now();
+      if (leftMs() <= 0 || isFull || upto === 0 || this.#closed) {
         const rows = changes.map(({ task, index }) =>
           rowOf(task, index, task.provingMs ?? this.#chargedMs.get(task.spec.id)),
         );
         return { rows, upto };
       }
-      await sleep(Math.min(leftMs, msMin));
+      const { index } = replica.state;
+      while (replica.state.index === index && leftMs() > 0 && !this.#closed) await sleep(Math.min(leftMs(), msMin));
     }
   }
 }

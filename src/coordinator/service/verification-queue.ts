@@ -1,8 +1,8 @@
 /**
  * Queues reports of proofs for the verifier threads, and divides or combines them into batches.
  *
- * Batch verification more than halves the cost per proof, so up to 64 queued proofs with the same verification key are
- * verified together. If proofs arrive less than `waitMs` apart, they wait up to `waitMs` for a batch to fill.
+ * Batch verification more than halves the cost per proof, so queued proofs with the same verification key are
+ * verified together, usually up to 64. If proofs arrive less than `waitMs` apart, they wait up to `waitMs` for a batch to fill.
  *
  * Invalid proofs are expensive. Locating one invalid proof in a batch costs as much as one or two extra batch
  * verifications, and the cost rises to seven or eight batch verifications if all proofs are invalid. Up to four invalid
@@ -26,7 +26,7 @@
 import { LRUCache } from 'lru-cache';
 import type { VerificationKey } from '../../common/index.ts';
 import { SharedResource, ZkraftError } from '../../common/index.ts';
-import { BATCH_SLICE, type BadProof, type PackedClaim, type Prover } from '../../prover/internal.ts';
+import { BATCH_SLICE, type BadProof, PACKED_MAX, type PackedClaim, type Prover } from '../../prover/internal.ts';
 
 /** Proofs that a worker reported together. The callbacks take an index in `claims`, and must not throw. */
 export interface QueuedReport {
@@ -279,7 +279,7 @@ export class VerificationQueue {
     if (batch.length === 0) return individual;
     // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
     // delayed by that verification, which may be slow.
-    if (individual !== undefined || sizeOf(batch) === BATCH_SLICE) return batch;
+    if (individual !== undefined || sizeOf(batch) >= BATCH_SLICE) return batch;
     // Wait no longer than the oldest proof may, even if another owner goes first.
     const isInArrivalOrder = waiting === this.#waiting;
     const [oldest] = isInArrivalOrder ? batch : this.#batch(this.#waiting);
@@ -316,13 +316,22 @@ export class VerificationQueue {
   }
 
   /**
+   * Returns the size of a full batch. The proofs of a batch are committed together, so a backlog takes longer batches, unless
+   * they would leave a thread idle or delay another owner.
+   */
+  #batchSize(): number {
+    const hasOneOwner = this.waiting === this.waitingOf(this.#waiting[0]?.report.owner ?? '');
+    return hasOneOwner && this.waiting >= this.#slots * PACKED_MAX ? PACKED_MAX : BATCH_SLICE;
+  }
+
+  /**
    * Selects the next batch: the first proofs that share a verification key. The number of a worker's proofs in all
    * running batches must not exceed that worker's credit (its count of consecutive valid proofs).
    */
   #batch(waiting: readonly Entry[]): readonly Part[] {
     const batch: Part[] = [];
     const chosen = new Tally();
-    let room = BATCH_SLICE;
+    let room = this.#batchSize();
     for (const entry of waiting) {
       if (room === 0) break;
       const { workerId, circuitDigest } = entry.report;

@@ -81,7 +81,8 @@ export const tasksByTime = (bounds: PageBounds, condition: Sql): Sql => sql`
 
 /** Returns a query for at least those tasks of a page that the indexes by status omit. */
 function itemsByStatus(bounds: PageBounds, status: string, ofOwner: Sql): Sql {
-  if (status === 'pending') return inheritingItems(bounds, sql`${ofOwner} AND status = 'open'`, sql`status = 'pending'`);
+  if (status === 'pending')
+    return inheritingItems(bounds, sql`${ofOwner} AND status = 'open'`, sql`status = 'pending'`);
   if (status === 'completed')
     return inheritingItems(bounds, sql`${ofOwner} AND completed > 0`, sql`status = 'completed'`);
   // The leader limits the number of leases.

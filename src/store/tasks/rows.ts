@@ -25,7 +25,9 @@ export const itemsOf = (batchId: Sql): Sql =>
 
 export const HEX_DIGEST_COLUMN = sql`encode(circuit_digest, 'hex') AS circuit_digest`;
 
-const summaryColumns = (column: typeof inheritedColumn): Sql => sql`id, owner, circuit_id, priority, attempt, created_at,
+const summaryColumns = (
+  column: typeof inheritedColumn,
+): Sql => sql`id, owner, circuit_id, priority, attempt, created_at,
   batch_id, position, failures, ${column('payload')}, ${column('request_id')}, ${column('trees')}, ${HEX_DIGEST_COLUMN},
   traceparent, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at,
   cancel_requested_by, resubmitted_from, metadata`;

@@ -6,7 +6,7 @@ import type { Backend, ProvingThreads } from '../../../src/prover/backends/backe
 import { RECHECKS_MAX } from '../../../src/prover/backends/common-calls.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
-import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/internal.ts';
+import { BATCH_SLICE, type BackendName, createProver, PACKED_MAX, type Prover } from '../../../src/prover/internal.ts';
 import { PooledProver } from '../../../src/prover/prover.ts';
 import type { CallOptions } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
@@ -151,8 +151,8 @@ describe('rechecks', () => {
         await prover.verifyBatch(key, items),
         [0, 1, 2, 3, 5, 6].map((index) => ({ index, confirmed: true })),
       );
-      const tooMany = Array.from({ length: BATCH_SLICE + 1 }, () => packClaim(at(0)));
-      await assert.rejects(prover.verifyPacked(key, tooMany), isCodedError('internal', /one slice/));
+      const tooMany = Array.from({ length: PACKED_MAX + 1 }, () => packClaim(at(0)));
+      await assert.rejects(prover.verifyPacked(key, tooMany), isCodedError('internal', /one call/));
     } finally {
       await prover.close();
     }
