@@ -35,7 +35,7 @@ const BATCH_ROWS = 800;
 const BATCH_BYTES = 1024 * 1024;
 /**
  * The interval between the starts of two writes grows with the size of the first, because a statement's fixed cost is that
- * of dozens of rows. A full batch is written at once, and the outcome of a single task after the minimum.
+ * of dozens of rows. A full batch is written at once, and an urgent one after the minimum.
  */
 const INTERVAL = { msMin: 20, msPerRow: 3, msMax: 500 };
 /**
@@ -271,7 +271,7 @@ export class Projector {
     const { atMs, rows: lastRows } = this.#lastWrite;
     for (;;) {
       const { changes, upto, isFull } = collect(replica.state, cursor);
-      const intervalMs = hasSingleOutcome(changes) ? msMin : Math.max(msMin, Math.min(msMax, msPerRow * lastRows));
+      const intervalMs = isUrgent(changes) ? msMin : Math.max(msMin, Math.min(msMax, msPerRow * lastRows));
       const leftMs = (): number => atMs + intervalMs - performance.now();
       if (leftMs() <= 0 || isFull || upto === 0 || this.#closed) {
         const rows = changes.map(({ task, index }) =>
@@ -310,11 +310,17 @@ function collect(state: CoordinatorState, cursor: number): { changes: Change[]; 
   return { changes, upto, isFull: false };
 }
 
-/** Returns whether a task has lost its lease or finished, and no other change belongs to its request. */
-function hasSingleOutcome(changes: readonly Change[]): boolean {
+/**
+ * Returns whether a task has ended without a proof or must be retried, for which the leader's next steps wait, or whether a
+ * task has completed and no other change belongs to its request.
+ */
+function isUrgent(changes: readonly Change[]): boolean {
   const isSingle = new Map<string, boolean>();
-  for (const { task } of changes)
-    isSingle.set(task.spec.requestId, !isLive(task) && !isSingle.has(task.spec.requestId));
+  for (const { task } of changes) {
+    const isCompleted = task.phase === 'completed';
+    if (!isCompleted && !isLive(task)) return true;
+    isSingle.set(task.spec.requestId, isCompleted && !isSingle.has(task.spec.requestId));
+  }
   return [...isSingle.values()].includes(true);
 }
 
