@@ -527,7 +527,8 @@ export class Leader {
     for (const { lease, code, reported } of ended) {
       workerIds.add(lease.workerId);
       this.leases.end(lease);
-      if (!reported) this.deliveries.cancel(lease, code);
+      if (reported) this.fleet.recordFailure(lease.workerId);
+      else this.deliveries.cancel(lease, code);
     }
     for (const workerId of workerIds) {
       this.fleet.touch(workerId);

@@ -2,7 +2,7 @@
 import type { Groth16Proof, ZkraftError } from '../common/core/index.ts';
 
 /**
- * Maximum number of proofs that one thread verifies together. Larger slices are slightly faster per proof, but they
+ * Maximum number of proofs that one thread verifies together for an application. Larger slices are slightly faster per proof, but they
  * delay other calls and divide less evenly among threads.
  */
 export const BATCH_SLICE = 64;

@@ -202,3 +202,12 @@ scenario(
     assert.equal(tasksOf(network.state, slow.id).length, 4);
   },
 );
+
+scenario('a new worker that has failed an invalid item gets further items for all slots', async (network) => {
+  const [worker] = await network.join({ slots: 64, memoryBytes: 2 ** 40 });
+  worker.misbehave = () => (worker.assignments.length > 1 ? 'stall' : 'unsatisfied_constraint');
+  await network.clock.sleep(SECOND);
+  submitItems(network, network.circuit(20, 'alice'), 500);
+  await network.clock.sleep(SECOND);
+  assert.equal(tasksOf(network.state, worker.id).length, 64);
+});

@@ -335,7 +335,7 @@ function historyOf({ history, tasks, outbox }: CoordinatorState, cursor: number,
   const recordedWhole = new Set(records.filter(({ kind }) => kind === 'completed').map(({ taskId }) => taskId));
   function isInRow({ taskId, kind, index }: HistoryRecord): boolean {
     const task = kind === 'assigned' && !recordedWhole.has(taskId) ? tasks.get(taskId) : undefined;
-    return task?.epoch === index && (task.phase === 'completed' || outbox.get(taskId) === index);
+    return task?.epoch === index && (task.phase === 'completed' || (outbox.get(taskId) as number) <= upto);
   }
   return records.filter((record) => !isInRow(record)).map(eventOf);
 }

@@ -40,6 +40,7 @@ interface Observations {
   readonly cachedCircuits: Set<string>;
   loadedCircuits: Set<string>;
   hasProved: boolean;
+  hasFailed: boolean;
   listsChunks: boolean;
 }
 
@@ -147,6 +148,12 @@ export class Fleet {
       const [oldest = ''] = digests;
       if (digests.size > WORKER_CIRCUITS_MAX) digests.delete(oldest);
     }
+  }
+
+  /** Records that a worker has reported the failure of a task. */
+  recordFailure(workerId: string): void {
+    const worker = this.#options.replica.state.workers.get(workerId);
+    if (worker !== undefined) this.#observed(worker).hasFailed = true;
   }
 
   recordLoaded(worker: Worker, circuitDigests: readonly string[]): void {
@@ -285,6 +292,7 @@ export class Fleet {
       freeSlots: isConnected ? Math.max(0, Math.min(slots - load, freeChunks)) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
+      isUntried: !observed.hasProved && !observed.hasFailed,
       ejectedUntilMs: this.breaker.ejectedUntilMs(id),
       reliability: (task) => {
         const health = this.breaker.stateOf(id, task && scopeOf(task));
@@ -295,7 +303,7 @@ export class Fleet {
     };
     if (isConnected && load === slots && load < loadMax && freeChunks > 0) view.spareFor = this.#loans.get(id);
     // The free memory matters only if the worker has a free slot.
-    if (view.freeSlots === 0 && view.spareFor === undefined) return view;
+    if (view.freeSlots === 0 && view.spareFor === undefined && !view.isUntried) return view;
     for (const { spec, tasks } of assignments) {
       if (spec.owner === view.spareFor) view.spareFor = undefined;
       const { circuitDigest } = spec;
@@ -311,6 +319,7 @@ export class Fleet {
       cachedCircuits: new Set(worker.cachedCircuits),
       loadedCircuits: new Set<string>(),
       hasProved: false,
+      hasFailed: false,
       listsChunks: false,
     };
     this.#observations.set(worker, observed);

@@ -26,7 +26,7 @@ export const NO_COST: CircuitView['cost'] = { keyBytes: 0, proofBytes: 0 };
 export const RELIABILITY = { ejected: 0, failing: 1, new: 2, proven: 3 };
 
 /**
- * A new worker receives single tasks, and this many quick items of a circuit at a time. Its first proof follows in a moment,
+ * Until its first outcome, a worker receives only this many quick items of a circuit. Its first proof follows in a moment,
  * and it then gets chunks, which cost the leader far less than a single task in each of its slots.
  */
 export const NEW_WORKER_ITEMS_MAX = 8;
@@ -59,8 +59,10 @@ export interface WorkerView {
   readonly memoryBytes: number;
   /** The part of `memoryBytes` not set aside for leased or planned tasks. Valid only if the worker has a free slot. */
   freeBytes: number;
-  /** Number of leased or planned tasks, by circuit digest. Valid only if the worker has a free slot. */
+  /** Number of leased or planned tasks, by circuit digest. Valid only if the worker has a free slot or `isUntried`. */
   readonly running: Map<string, number>;
+  /** Whether the worker has not yet reported a proof or a failure to this leader. */
+  readonly isUntried?: boolean;
   /** Whether the worker has an open task stream and a recent heartbeat. If false, `freeSlots` is 0. */
   isConnected: boolean;
   /** Whether the current scheduling pass has reserved the worker for a waiting task. */
@@ -211,10 +213,8 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
   };
 }
 
-const mustWait = (task: TaskView, { running, reliability }: WorkerView): boolean =>
-  task.isQuickItem === true &&
-  (running.get(task.circuitDigest) ?? 0) >= NEW_WORKER_ITEMS_MAX &&
-  reliability(task) === RELIABILITY.new;
+const mustWait = (task: TaskView, { running, isUntried }: WorkerView): boolean =>
+  task.isQuickItem === true && isUntried === true && (running.get(task.circuitDigest) ?? 0) >= NEW_WORKER_ITEMS_MAX;
 
 /**
  * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: connected workers,

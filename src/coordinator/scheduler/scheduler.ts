@@ -189,6 +189,8 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
   kind: row.payload.kind,
   failures: row.failures?.recent ?? [],
   isAtRisk: row.attempt - (row.failures?.excused ?? 0) >= AT_RISK_ATTEMPTS,
+  isQuickItem:
+    row.batchItem !== undefined && row.failures === undefined && cost.witnessMs + cost.proveMs < QUICK_PROOF_MS,
 });
 
 /** Returns whether a worker is not limited to owners. Fair queuing charges only for time on such workers. */
@@ -699,13 +701,11 @@ export class Scheduler {
     const isBulk = row.batchItem !== undefined && this.#bulk.has(row.owner, now());
     const estimatedMs = speeds.estimateMs(circuit);
     // Short chunks inflate the estimate, because it includes their time in transit, and would then stay short.
-    const lowestMs = Math.min(estimatedMs, circuit.cost.witnessMs + circuit.cost.proveMs);
-    const proofMs = isBulk ? lowestMs : estimatedMs;
+    const proofMs = isBulk ? Math.min(estimatedMs, circuit.cost.witnessMs + circuit.cost.proveMs) : estimatedMs;
     const joinsFirst = !isRetry && (fleet.index.freeSlots === 0 || plan.prefersJoining(row, proofMs, isBulk));
     if (joinsFirst && plan.join(row)) return this.#joined(account);
 
-    const isQuickItem = !isRetry && row.batchItem !== undefined && lowestMs < QUICK_PROOF_MS;
-    const task = { isQuickItem, ...taskViewOf(row, circuit) };
+    const task = taskViewOf(row, circuit);
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);

@@ -56,8 +56,14 @@ export const HAS_STATUS_ENTRY = sql`(request_id IS NOT NULL OR status IN ('faile
 /**
  * Returns a query for the first items of a page among those that inherit their request ID, which the indexes by time omit.
  * They are found through their batches. A lateral join keeps the order of the batches, and stops at the limit.
+ * `indexPredicate` selects a partial index by ID.
  */
-function inheritingItems(bounds: PageBounds, batchCondition: Sql, itemCondition = sql`true`): Sql {
+function inheritingItems(
+  bounds: PageBounds,
+  batchCondition: Sql,
+  itemCondition = sql`true`,
+  indexPredicate = sql`true`,
+): Sql {
   const { time, id, limit, follows, direction, isOldestFirst } = bounds;
   const last = withLastBits(sql`batch.id`, 'ffff');
   const start = sql`CASE WHEN batch.created_at = ${time} THEN ${id} END`;
@@ -70,7 +76,7 @@ function inheritingItems(bounds: PageBounds, batchCondition: Sql, itemCondition 
       SELECT id, created_at FROM batches
       WHERE group_key IS NOT NULL AND ${batchCondition} AND (created_at, id) ${follows}= (${time}, ${withLastBits(id, '0000')})
       ORDER BY created_at ${direction}, id ${direction} LIMIT (SELECT NULL::int)
-    ) AS batch, LATERAL (SELECT * FROM tasks WHERE ${range} ORDER BY id ${direction} LIMIT (SELECT NULL::int)) AS items
+    ) AS batch, LATERAL (SELECT * FROM tasks WHERE ${range} AND ${indexPredicate} ORDER BY id ${direction} LIMIT (SELECT NULL::int)) AS items
     WHERE request_id IS NULL AND ${itemCondition} LIMIT ${limit})`;
 }
 
@@ -79,17 +85,25 @@ export const tasksByTime = (bounds: PageBounds, condition: Sql): Sql => sql`
   (SELECT * FROM tasks WHERE request_id IS NOT NULL AND ${condition} AND ${pageOf(bounds)})
   UNION ALL ${inheritingItems(bounds, condition)}`;
 
+const IS_LEASED = sql`status IN ('assigned', 'in_progress')`;
+
 /** Returns a query for at least those tasks of a page that the indexes by status omit. */
-function itemsByStatus(bounds: PageBounds, status: string, ofOwner: Sql): Sql {
-  if (status === 'pending')
-    return inheritingItems(bounds, sql`${ofOwner} AND status = 'open'`, sql`status = 'pending'`);
-  if (status === 'completed')
-    return inheritingItems(bounds, sql`${ofOwner} AND completed > 0`, sql`status = 'completed'`);
+function itemsByStatus(bounds: PageBounds, status: string, ofOwner: Sql | undefined): Sql {
+  const ofBatch = (condition: Sql): Sql => (ofOwner ? sql`${ofOwner} AND ${condition}` : condition);
+  const hasStatus = sql`status = ${param(status)}`;
+  if (status === 'pending') return inheritingItems(bounds, ofBatch(sql`status = 'open'`), hasStatus);
+  if (status === 'completed') return inheritingItems(bounds, ofBatch(sql`completed > 0`), hasStatus);
+  const canBeLeased = sql`${status}::text IN ('assigned', 'in_progress')`;
+  if (ofOwner) return inheritingItems(bounds, ofBatch(sql`status = 'open' AND ${canBeLeased}`), hasStatus, IS_LEASED);
   // The leader limits the number of leases.
-  return sql`SELECT * FROM (SELECT * FROM tasks WHERE status IN ('assigned', 'in_progress') ORDER BY id OFFSET 0) AS leased
-    WHERE request_id IS NULL AND ${ofOwner} AND status = ${status} AND ${status}::text IN ('assigned', 'in_progress')
-      AND ${pageOf(bounds)}`;
+  return sql`(SELECT * FROM (SELECT * FROM tasks WHERE ${IS_LEASED} ORDER BY id OFFSET 0) AS leased
+    WHERE request_id IS NULL AND ${hasStatus} AND ${canBeLeased} AND ${pageOf(bounds)})`;
 }
+
+/** Returns a query for at least the pending tasks of a page, from one range of `tasks_ready_idx` for each priority. */
+const pendingOf = (owner: string, bounds: PageBounds): Sql => sql`
+  SELECT found.* FROM generate_series(0, 9) AS level, LATERAL (
+    SELECT * FROM tasks WHERE status = 'pending' AND owner COLLATE "C" = ${owner} AND priority = level AND ${pageOf(bounds)}) AS found`;
 
 export interface TaskPage extends PageQuery {
   readonly owner?: string | undefined;
@@ -102,11 +116,12 @@ export function tasksOfPage(page: TaskPage): Sql {
   const bounds = pageBounds(page);
   const ofOwner = owner === undefined ? sql`true` : sql`owner = ${param(owner)}`;
   if (status === undefined) return sql`(${tasksByTime(bounds, ofOwner)}) AS tasks`;
+  if (owner !== undefined && status === 'pending') return sql`(${pendingOf(owner, bounds)}) AS tasks`;
   const first = (condition: Sql, column = sql`status`): Sql =>
     sql`(SELECT * FROM tasks WHERE ${HAS_STATUS_ENTRY} AND ${condition} AND ${pageWith(column, param(status), bounds)})`;
   const indexed =
     owner === undefined
       ? first(ofOwner, sql`status COLLATE "C"`)
       : sql`${first(sql`${ofOwner} AND is_item`)} UNION ALL ${first(sql`${ofOwner} AND NOT is_item`)}`;
-  return sql`(${indexed} UNION ALL (${itemsByStatus(bounds, status, ofOwner)})) AS tasks`;
+  return sql`(${indexed} UNION ALL ${itemsByStatus(bounds, status, owner === undefined ? undefined : ofOwner)}) AS tasks`;
 }
