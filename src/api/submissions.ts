@@ -3,9 +3,30 @@
 import { BATCH_SIZE_MAX } from '../common/index.ts';
 import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
-import { closed, ELEMENT, guard, metadata, VERSION_PREFIX } from './common.ts';
+import { closed, duration, ELEMENT, guard, metadata, nullable, VERSION_PREFIX } from './common.ts';
 import { key, leaf, row, selectedTag, params as treeParams } from './trees.ts';
 import { type Static, Type } from './typebox.ts';
+
+const priority = (description: string) =>
+  Type.Optional(Type.Integer({ minimum: 0, maximum: 9, 'x-error-code': 'invalid_priority', description }));
+const deadline = (description: string) => Type.String({ maxLength: 64, description });
+const deadlineFields = {
+  expires_at: Type.Optional(
+    deadline('an RFC 3339 time at which each unfinished task or item fails with deadline_exceeded; by default, none'),
+  ),
+  expires_in: Type.Optional(duration("in place of expires_at, a duration such as 30s from now on the network's clock")),
+};
+
+export const termsBody = Type.Object(
+  {
+    priority: priority('an integer from 0 to 9, the new priority'),
+    ...deadlineFields,
+    expires_at: Type.Optional(nullable(deadline('an RFC 3339 time'), 'the new deadline, or null for none')),
+  },
+  { title: 'TaskTerms', ...closed, examples: [{ priority: 9, expires_in: '5m' }] },
+);
+
+export type TermsBody = Static<typeof termsBody>;
 
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {
@@ -16,14 +37,7 @@ const submitFields = {
         'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits, or at least its first 4 digits; if omitted, the default version',
     }),
   ),
-  priority: Type.Optional(
-    Type.Integer({
-      minimum: 0,
-      maximum: 9,
-      'x-error-code': 'invalid_priority',
-      description: 'an integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first',
-    }),
-  ),
+  priority: priority('an integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first'),
   fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
   metadata: metadata(
     'an object of up to 16 strings of your own, such as an order ID, that status, lists and events return; it is not ' +
@@ -162,6 +176,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       ),
       external_hash: guard(externalHashSchema),
       ...submitFields,
+      ...deadlineFields,
     },
     { title: 'MerkleBody', ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
   );
@@ -276,6 +291,7 @@ export const proveBody = Type.Object(
       }),
     ),
     ...submitFields,
+    ...deadlineFields,
   },
   { title: 'ProveBody', ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
 );

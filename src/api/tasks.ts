@@ -195,7 +195,7 @@ const resubmittedFrom = Type.Optional(
 );
 
 export const controlResponse = successResponse(
-  'The task that a cancellation or a resubmission affects.',
+  'The task that a cancellation, a change or a resubmission affects.',
   { task_id: taskId, status, message: Type.String(), resubmitted_from: resubmittedFrom },
   { title: 'ControlResponse' },
 );
@@ -239,7 +239,9 @@ const failureFields = {
 const progressFields = {
   attempt: Type.Integer({ minimum: 0, description: 'number of proving attempts so far' }),
   worker_id: Type.Optional(Type.String()),
+  priority: Type.Integer({ minimum: 0, maximum: 9 }),
   created_at: time('submission time'),
+  expires_at: Type.Optional(time('the deadline, if there is one')),
   started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
   completed_at: Type.Optional(time('time at which the task reached a final status')),
   resubmitted_as: Type.Optional(
@@ -493,7 +495,6 @@ export const taskSummary = Type.Object(
     status,
     ...statementFields,
     ...itemFields,
-    priority: Type.Integer({ minimum: 0, maximum: 9 }),
     metadata: submittedMetadata,
     ...failureFields,
     ...progressFields,

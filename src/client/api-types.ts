@@ -929,7 +929,6 @@ export interface Submission {
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
-  priority: number;
   /** The metadata of the submission, if it had any. */
   metadata?: Metadata;
   /** Human-readable failure reason. */
@@ -941,8 +940,11 @@ export interface Submission {
   /** Number of proving attempts so far. */
   attempt: number;
   worker_id?: string;
+  priority: number;
   /** Submission time (UTC). */
   created_at: string;
+  /** The deadline, if there is one (UTC). */
+  expires_at?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -1266,6 +1268,10 @@ export interface ProveBody {
    * is not encrypted, and submissions with different metadata are different tasks.
    */
   metadata?: Metadata;
+  /** An RFC 3339 time at which each unfinished task or item fails with deadline_exceeded; by default, none. */
+  expires_at?: string;
+  /** In place of expires_at, a duration such as 30s from now on the network's clock. */
+  expires_in?: string;
 }
 
 /**
@@ -1300,6 +1306,15 @@ export interface PathSelector {
   key?: FieldElement;
   /** The length, 1 to 256, to which siblings and path_indices are padded with zeros. */
   pad_to?: number;
+}
+
+export interface TaskTerms {
+  /** An integer from 0 to 9, the new priority. */
+  priority?: number;
+  /** The new deadline, or null for none. */
+  expires_at?: null | string;
+  /** In place of expires_at, a duration such as 30s from now on the network's clock. */
+  expires_in?: string;
 }
 
 export interface TransitionRequest {
@@ -1342,7 +1357,7 @@ export interface TaskCalldata {
   request_id: string;
 }
 
-/** The task that a cancellation or a resubmission affects. */
+/** The task that a cancellation, a change or a resubmission affects. */
 export interface ControlResponse {
   success: true;
   task_id: string;
@@ -1536,7 +1551,9 @@ export interface SubmitResponse {
   waiting_reason?: string;
   attempt?: number;
   worker_id?: string;
+  priority?: number;
   created_at?: string;
+  expires_at?: string;
   started_at?: string;
   completed_at?: string;
   resubmitted_as?: readonly string[];
@@ -1635,8 +1652,11 @@ export interface TaskOrBatchFields {
   /** Number of proving attempts so far. */
   attempt: number;
   worker_id?: string;
+  priority: number;
   /** Submission time (UTC). */
   created_at: string;
+  /** The deadline, if there is one (UTC). */
+  expires_at?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -1787,7 +1807,6 @@ export interface TaskSummary {
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
-  priority: number;
   /** The metadata of the submission, if it had any. */
   metadata?: Metadata;
   /** Human-readable failure reason. */
@@ -1799,8 +1818,11 @@ export interface TaskSummary {
   /** Number of proving attempts so far. */
   attempt: number;
   worker_id?: string;
+  priority: number;
   /** Submission time (UTC). */
   created_at: string;
+  /** The deadline, if there is one (UTC). */
+  expires_at?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -1854,7 +1876,6 @@ export interface ListedTask {
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
-  priority: number;
   /** The metadata of the submission, if it had any. */
   metadata?: Metadata;
   /** Human-readable failure reason. */
@@ -1866,8 +1887,11 @@ export interface ListedTask {
   /** Number of proving attempts so far. */
   attempt: number;
   worker_id?: string;
+  priority: number;
   /** Submission time (UTC). */
   created_at: string;
+  /** The deadline, if there is one (UTC). */
+  expires_at?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -2953,6 +2977,10 @@ export interface MerkleBody {
    * is not encrypted, and submissions with different metadata are different tasks.
    */
   metadata?: Metadata;
+  /** An RFC 3339 time at which each unfinished task or item fails with deadline_exceeded; by default, none. */
+  expires_at?: string;
+  /** In place of expires_at, a duration such as 30s from now on the network's clock. */
+  expires_in?: string;
 }
 
 /**

@@ -48,6 +48,7 @@ import type {
   PathSelector,
   PlannedRegistration,
   ProveBody,
+  TaskTerms,
   Registration,
   RegistrationLimits,
   RevokedWorker,
@@ -924,7 +925,7 @@ export interface TaskClient {
   /**
    * Submits one task, waits for it and returns it with its proof. Rejects with a `TaskError` if the task fails or is
    * cancelled, with `request_timeout` after `timeoutMs`, and with `cancelled` if `signal` aborts. Neither a timeout nor
-   * an abort cancels the task, so repeating the call waits for the same task unless the request sets `fresh`.
+   * an abort cancels the task, and a repeated call waits for the same task only if both have the same `idempotencyKey`.
    * Without `onUpdate`, a proof that is ready within 5 seconds normally takes one request.
    *
    * @example
@@ -932,8 +933,8 @@ export interface TaskClient {
    */
   prove(request: MerkleTaskRequest | CircuitTaskRequest, options?: ProveOptions): Promise<CompletedTask>;
   /**
-   * Submits a task to prove membership of one leaf. An identical request returns the existing task, unless `fresh` is
-   * set or that task failed or was cancelled.
+   * Submits a task to prove membership of one leaf. Unless `fresh` is set, returns an identical task that has
+   * completed. To get the same unfinished task again, repeat the call with the same `idempotencyKey`.
    */
   submitMerkleTask(request: MerkleTaskRequest, options?: SubmitOptions): Promise<SubmittedTask>;
   /**
@@ -996,10 +997,16 @@ export interface TaskClient {
    */
   cancelTask(taskId: string, options?: CallOptions): Promise<ControlResponse>;
   /**
-   * Creates a new task from a failed or cancelled one. Repeating the call returns the same new task. Rejects with
-   * `task_not_failed` if the original task has any other status.
+   * Changes the priority or the deadline of an unfinished task, or of all unfinished items of a batch. Rejects with
+   * `task_ended` if the task has finished or its deadline has passed.
    */
-  resubmitTask(taskId: string, options?: CallOptions): Promise<ControlResponse & { created: boolean }>;
+  setTask(taskId: string, terms: TaskTerms, options?: CallOptions): Promise<ControlResponse>;
+  /**
+   * Creates a new task from a failed or cancelled one, with its priority and deadline unless `options` gives others. Repeating
+   * the call returns the same new task. Rejects with `task_not_failed` if the original task has any other status, and with
+   * `deadline_required` if it would keep a deadline that has passed.
+   */
+  resubmitTask(taskId: string, options?: TaskTerms & CallOptions): Promise<ControlResponse & { created: boolean }>;
   /** Erases a task or batch, including its private input and its proofs. Rejects with `task_not_finished`. */
   deleteTask(taskId: string, options?: CallOptions): Promise<void>;
   /**

@@ -380,10 +380,11 @@ export class Leader {
     }
   }
 
-  /** Handles PostgreSQL's notification of new tasks. `owners` is undefined if notifications may have been lost. */
-  #onInserted(owners: Iterable<string> | undefined): void {
+  /** Handles PostgreSQL's notification of new tasks. `owners` is undefined if any pending task may be new or changed. */
+  #onInserted(owners: ReadonlySet<string> | undefined): void {
     if (owners === undefined) this.scheduler.rescan();
     else for (const owner of owners) this.scheduler.inserted(owner);
+    if (this.#database.isOwned) this.#preemptor.noticeTasks(owners ?? []);
   }
 
   /** Acts on the events of a committed log entry. One entry can concern thousands of tasks, which are handled together. */
@@ -472,7 +473,8 @@ export class Leader {
         break;
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
-        logger[this.#faults.isInputFault(event) ? 'info' : 'error'](
+        this.scheduler.ended(event.taskId);
+        logger[event.code === 'deadline_exceeded' || this.#faults.isInputFault(event) ? 'info' : 'error'](
           { ...logFieldsIn(replica.state, event.taskId), attempt: event.attempt, code: event.code },
           'task failed',
         );

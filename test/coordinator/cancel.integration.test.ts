@@ -1,4 +1,4 @@
-/** Cancellation of pending, leased and running tasks, including races with completion and lost notifications. */
+/** Cancellation and expiry of pending, leased and running tasks, including races with completion and lost notifications. */
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { CoordinatorFixture, makeProofs, type Proofs } from './fixture.ts';
@@ -53,6 +53,32 @@ describe('cancellation', () => {
     assert.deepEqual(events(id), ['assigned', 'started', 'cancelled']);
     assert.equal(fixture.store.eventsOf(id).at(-1)?.workerId, 'w1');
     await fixture.until(() => worker.assignments.some((next) => next.lease?.taskId === other.id));
+  });
+
+  test('a running task is stopped at its deadline without a poll, and its late proof is discarded', async () => {
+    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.poll_interval': 3_600_000 });
+    const worker = await fixture.worker('w1', 1);
+    const row = fixture.submit();
+    const { lease } = await worker.assignment();
+    row.expiresAtMs = Date.now() + 200;
+    // Any pass tells the leader of the next deadline.
+    fixture.store.requestCancel(fixture.submit().id);
+    await ended(row.id);
+    await fixture.until(() => worker.cancellations.length === 1);
+    await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), { code: 'stale_lease' });
+    assert.deepEqual([row.errorCode, events(row.id)], ['deadline_exceeded', ['assigned', 'failed']]);
+  });
+
+  test('each of many tasks that expired while there was no leader fails once', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    await fixture.coordinator.close();
+    const rows = Array.from({ length: 1_200 }, () => fixture.submit({ expiresAtMs: 0 }));
+    await fixture.startCoordinator({ 'coordinator.poll_interval': 3_600_000 });
+    for (const { id } of rows) await ended(id);
+    assert.deepEqual(
+      new Set(rows.map((row) => `${row.errorCode} ${events(row.id)}`)),
+      new Set(['deadline_exceeded failed']),
+    );
   });
 
   test('the leader finds a cancellation request by polling if the database notification is lost', async () => {

@@ -10,6 +10,7 @@ import {
   type CommandBody,
   type CoordinatorState,
   CREDIT_VERSION,
+  DEADLINES_VERSION,
   type LeaseRef,
   loadOf,
 } from '../../src/coordinator/state/index.ts';
@@ -188,6 +189,8 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
         return { kind: 'chunk_expired', leases: [lease, lease], code: 'lease_expired', message: 'silence' };
       return { kind: 'lease_expired', lease, code: 'lease_expired', message: 'silence' };
     case 13:
+      if (step.pick < 2 && state.version >= DEADLINES_VERSION)
+        return { kind: 'tasks_expired', tasks: Array(2).fill({ taskId, requestId: 'r', attempt: 0 }) };
       return step.pick < 5
         ? { kind: 'task_cancelled', taskId, requestId: 'r', attempt: 0, reason: 'requested' }
         : { kind: 'task_orphaned', taskId, requestId: 'r', retry, attempt: step.mutation };

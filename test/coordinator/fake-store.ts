@@ -11,6 +11,7 @@ import { type ArtifactStore, estimateCost } from '../../src/prover/internal.ts';
 import type {
   CancelRequest,
   ClusterRow,
+  Expiries,
   LeasedTask,
   PreloadRequest,
   ReadyFilter,
@@ -45,6 +46,7 @@ export interface FakeRow extends ReadyTask {
   errorCode: string | null;
   errorMessage: string | null;
   cancelRequestedBy: string | null;
+  expiresAtMs?: number;
   /** Every status that the coordinator has written to this row, in order. */
   history: TaskStatus[];
 }
@@ -194,6 +196,17 @@ export class FakeStore implements SchedulingStore {
     row.cancelRequestedBy ??= by;
     if (!silent) for (const listener of this.#cancelListeners) setImmediate(listener);
     return true;
+  }
+
+  async expiries(limit: number): Promise<Expiries> {
+    await this.#roundTrip();
+    const open = [...this.rows.values()].filter((row) => !ENDED.includes(row.status));
+    const inMs = ({ expiresAtMs = Number.POSITIVE_INFINITY }: FakeRow): number => expiresAtMs - Date.now();
+    const expired = open.filter((row) => inMs(row) <= 0).slice(0, limit);
+    return {
+      tasks: expired.map(({ id, requestId, attempt }) => ({ taskId: id, requestId, attempt })),
+      nextInMs: open.reduce((least, row) => Math.min(least, inMs(row)), Number.POSITIVE_INFINITY),
+    };
   }
 
   async cancelRequests(afterIds: Readonly<Record<string, string>>, limit: number): Promise<readonly CancelRequest[]> {

@@ -158,8 +158,8 @@ function* auditTask(task: TaskRecord, history: readonly EventRecord[], outcomes:
   const attempts = steps.filter(({ kind }, i) => kind === 'assigned' && steps[i + 1]?.kind !== 'preempted').length;
   if (attempts !== attempt) yield `task ${id} counts ${attempt} attempts, but its event history has ${attempts}`;
   const retries = count('retry_scheduled');
-  // A task can be cancelled while it waits for a retry.
-  if (retries !== attempt - 1 && !(status === 'cancelled' && retries === attempt))
+  const hasEndedInQueue = (status === 'cancelled' || code === 'deadline_exceeded') && retries === attempt;
+  if (retries !== attempt - 1 && !hasEndedInQueue)
     yield `task ${id} took ${attempt} attempts, and was sent back to the queue ${retries} times`;
   let holder: string | null | undefined;
   for (const { kind, worker_id: workerId } of history) {

@@ -227,6 +227,32 @@ export async function circuitWorkloads(
   ];
 }
 
+/** Submits batches with a deadline, which grows when it wins and shrinks when the proofs do, so that the two keep racing. */
+export function deadlineWorkload(client: Client, random: SeededRandom): Workload {
+  const tree = { leaves: [1n + random.bigintBelow(LEAF_BELOW)], depth: DEPTH, priority: PRIORITY + 1 };
+  const completed: Submission[] = [];
+  const expired: Expectation[] = [];
+  let deadlineMs = POLL_MS;
+  const step = async (): Promise<void> => {
+    const items = [0, 1].map(() => ({ leaf_index: 0, external_hash: random.bigintBelow(LEAF_BELOW) }));
+    const batch = await client.submitMerkleBatch({ ...tree, items, expires_in: `${deadlineMs}ms` });
+    const results = await resultsOf(client, batch.task_id);
+    for (const [i, item] of items.entries()) {
+      const taskIds = idOf(results[i]);
+      if (results[i]?.status === 'completed') completed.push({ taskIds, request: { ...tree, ...item } });
+      else expired.push({ taskIds, outcomes: ['deadline_exceeded'] });
+    }
+    const isProved = results.every(({ status }) => status === 'completed');
+    deadlineMs = isProved ? Math.ceil(deadlineMs / 2) : Math.min(RACE_DELAY_MS_MAX, 2 * deadlineMs);
+  };
+  const audit = async () => ({
+    counts: { 'won by the deadline': expired.length },
+    remarks: { 'won by the proof': completed.length },
+    expectations: [...expired, ...(await expectationsOf(completed))],
+  });
+  return { name: 'deadlines', pauseMs: 2_000, step, audit };
+}
+
 /**
  * Cancels tasks and batches, some at once and the others shortly after their assignment. That delay grows when the
  * cancellation wins and shrinks when the proof wins, so it stays close to the time at which the two race.

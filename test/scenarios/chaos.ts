@@ -15,6 +15,7 @@ import { HOSTILE_OWNERS, hostileOwner, hostileWorker, loopCircuit } from './chao
 import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
   cancellationWorkload,
+  deadlineWorkload,
   circuitWorkloads,
   operatorWorkload,
   rereadWorkload,
@@ -150,6 +151,7 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
       own: [
         ...(await circuitWorkloads(alice.client, random(), circuits.honest)),
         cancellationWorkload(alice.client, random()),
+        deadlineWorkload(alice.client, random()),
       ],
     },
     {

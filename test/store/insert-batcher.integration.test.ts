@@ -14,7 +14,7 @@ import { openTestStore } from './support.ts';
 const encrypted = {
   remainder: null,
   ciphertext: Buffer.alloc(32),
-  contentHash: Buffer.alloc(32),
+  sharing: { contentHash: Buffer.alloc(32), isFresh: false, reuseHash: null, proofHash: null },
   groupKey: Buffer.alloc(32),
 };
 

@@ -66,6 +66,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('rows', stringOption('CSV or JSON Lines for $row.COLUMN: a resumable job'))
     .option('expected-public-signals', stringOption('File with a JSON array of signals (null: any) for each input'))
     .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
+    .option('expires-in', stringOption('Fail each task that is unfinished this long after its submission'))
     .option('metadata', METADATA_OPTION)
     .option('external-hash', stringOption('Public input that binds the proof, such as a message hash'))
     .option('circuit-version', stringOption('Digest of the circuit version to use'))
@@ -89,6 +90,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('skip-removed')
     .hide('tree-version')
     .hide('priority')
+    .hide('expires-in')
     .hide('wtns')
     .hide('circuit-version')
     .hide('expected-public-signals')
@@ -132,7 +134,7 @@ export const submit = gatewayCommand(
         circuit === undefined
           ? submitMerkle(argv, context, collector)
           : submitInputs(circuit, argv, context, collector),
-      (id) => `run ${argv.fresh ? '' : 'the same command again, or '}zkraft tasks show ${id} --json`,
+      (id) => `run zkraft tasks show ${id} --json`,
     );
   },
 );
@@ -190,6 +192,7 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
 const sharedFields = (argv: Args) => ({
   circuit_version: argv['circuit-version'],
   priority: argv.priority,
+  expires_in: argv['expires-in'],
   metadata: metadataOf(argv.metadata),
 });
 

@@ -41,7 +41,7 @@ const TEMPLATE_ADVICE = 'check the template, the columns and the trees';
 /** The result of a row that is left out of its batch. The next pass proves it. */
 const POSTPONED: JobResult = { code: CANCELLED, error: 'the job postponed this row; run it again' };
 
-export type SharedFields = Pick<ProveBody, 'priority' | 'circuit_version' | 'metadata'>;
+export type SharedFields = Pick<ProveBody, 'priority' | 'expires_at' | 'expires_in' | 'circuit_version' | 'metadata'>;
 
 /** The circuit version of all proofs of a job, as recorded in `job.json`. */
 export type JobCircuit = Pick<
@@ -303,6 +303,8 @@ class BatchSubmitter<Item> {
     const circuitVersion = circuitOf(job)?.circuit_version ?? request.circuit_version;
     const shared = {
       priority: request.priority,
+      expires_at: request.expires_at,
+      expires_in: request.expires_in,
       metadata: request.metadata,
       circuit_version: wasUnversioned ? job.pins.version_prefix?.toString() : circuitVersion,
       // Without `fresh`, two jobs could share a batch, and one job could then cancel the other's rows.

@@ -4,7 +4,7 @@
  * `waitForTask` and `batchResults` repeat long polls and tolerate gateway outages until the call times out. Retrying a
  * submission is safe, because the gateway deduplicates identical requests. Unless the caller supplies an idempotency
  * key, the client generates a key for requests that set `fresh` (which disables deduplication), use a stored tree
- * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
+ * or `expires_in` (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
  * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
  */
 import {
@@ -200,7 +200,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     submit(
       'api/v1/tasks/merkle',
       request,
-      request.fresh === true || request.tree_id !== undefined || transport.gateways.length > 1,
+      request.fresh === true || (request.tree_id ?? request.expires_in) !== undefined || transport.gateways.length > 1,
       options,
     );
 
@@ -389,7 +389,10 @@ export function createTaskClient(transport: Transport): TaskClient {
     waitForTask: (taskId, options = {}) =>
       waitForTask(taskId, options, performance.now() + (options.timeoutMs ?? WAIT_MS)),
     cancelTask,
-    resubmitTask: (taskId, options) => submit(pathOf(taskId, '/resubmit'), undefined, false, options),
+    setTask: (taskId, body, options) =>
+      transport.call({ method: 'PATCH', path: pathOf(taskId), body }, options, RECEIPT),
+    resubmitTask: (taskId, { priority, expires_at, expires_in, ...options } = {}) =>
+      submit(pathOf(taskId, '/resubmit'), { priority, expires_at, expires_in }, false, options),
     deleteTask: (taskId, options = {}) => transport.delete(pathOf(taskId), 'task_not_found', options),
     taskCalldata: async (taskId, options) =>
       calldataFromJson(

@@ -118,7 +118,17 @@ export const ERROR_TABLE = {
     'An identical task is being cancelled.',
     'retry shortly to create a new task',
   ),
-  task_ended: row(409, 'FAILED_PRECONDITION', false, 1, 'The task has already finished and cannot be cancelled.'),
+  task_ended: row(
+    409,
+    'FAILED_PRECONDITION',
+    false,
+    1,
+    'The task has already finished or expired, and cannot be cancelled or changed.',
+  ),
+  deadline_required: wrongState(
+    'The deadline of the task has passed, so a resubmission must say which deadline the new task has.',
+    "as the task's owner, resubmit it with expires_in, or with a null expires_at (zkraft tasks resubmit --expires-in or --no-deadline)",
+  ),
   task_not_completed: wrongState(
     'The task has no proof, because it is not completed.',
     'wait for the task, or resubmit it if it has failed',
@@ -630,6 +640,14 @@ export const ERROR_TABLE = {
     1,
     'The task failed on every allowed attempt.',
     'correct the cause of the last error, then resubmit the task',
+  ),
+  deadline_exceeded: row(
+    504,
+    'DEADLINE_EXCEEDED',
+    false,
+    1,
+    'The task was unfinished at its deadline.',
+    'if you still need the proof, resubmit the task with a new deadline or none',
   ),
   task_cancelled: row(409, 'CANCELLED', false, 1, 'The task was cancelled.'),
 

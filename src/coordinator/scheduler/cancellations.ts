@@ -1,10 +1,10 @@
 /**
- * Reads cancellation requests from the database and proposes them to the Raft log. If a task is cancelled and completed
- * concurrently, the entry that comes first in the log wins.
+ * Reads cancellation requests and expired tasks from the database, and proposes their ends to the Raft log. If a task also
+ * completes, the entry that comes first in the log wins.
  *
- * Both database notifications and polling trigger a pass over the requests, so a lost notification only delays a
- * cancellation. A pass skips tasks that are terminal or were evicted from the replicated state during the pass.
- * Requests that one pass cannot process are found again by the next pass.
+ * Database notifications, the next known deadline and polling each trigger a pass, so a lost notification only causes a
+ * delay. A pass skips tasks that are terminal or were evicted from the replicated state during the pass. What one pass
+ * cannot process is found again by the next pass.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../../common/index.ts';
@@ -15,7 +15,7 @@ import type { EvictedTasks } from './evicted-tasks.ts';
 
 export interface CancellationsOptions {
   readonly replica: Replica;
-  readonly store: Pick<SchedulingStore, 'cancelRequests'>;
+  readonly store: Pick<SchedulingStore, 'cancelRequests' | 'expiries'>;
   readonly evicted: EvictedTasks;
   readonly pollIntervalMs: number;
   /** The size of the outbox at which the scheduler stops leasing. */
@@ -30,6 +30,8 @@ export interface CancellationsOptions {
  * Raft log entries share a disk write.
  */
 const PAGE_ROWS = 64;
+/** Number of expired tasks that a query reads for each owner. They share one log entry. */
+const EXPIRED_ROWS = 256;
 /**
  * The part of the outbox that cancellations may fill. They cost an owner no worker time, so they can arrive in bulk, and
  * other owners' results are written after them.
@@ -37,13 +39,16 @@ const PAGE_ROWS = 64;
 const OUTBOX_SHARE = 0.025;
 const OUTBOX_CHECK_MS = 20;
 
+type Window = ReturnType<EvictedTasks['open']>;
+
 export class Cancellations {
   readonly #options: CancellationsOptions;
-  /** IDs of the cancelled tasks that may still be in the outbox. */
+  /** IDs of the cancelled and expired tasks that may still be in the outbox. */
   #unwritten: string[] = [];
   #woken = false;
   #running: Promise<void> | undefined;
   #poll: NodeJS.Timeout | undefined;
+  #nextDeadline: NodeJS.Timeout | undefined;
   #closed = false;
   #failing = false;
 
@@ -69,6 +74,7 @@ export class Cancellations {
     this.#closed = true;
     clearInterval(this.#poll);
     await this.#running;
+    clearTimeout(this.#nextDeadline);
   }
 
   async #loop(): Promise<void> {
@@ -79,40 +85,61 @@ export class Cancellations {
         this.#failing = false;
       } catch (error) {
         if (!this.#failing)
-          this.#options.logger.warn({ err: error }, 'could not read cancellation requests; retrying at the next poll');
+          this.#options.logger.warn(
+            { err: error },
+            'could not end cancelled or expired tasks; retrying at the next poll',
+          );
         this.#failing = true;
       }
     }
   }
 
   async #pass(): Promise<void> {
-    const { replica, store, evicted, outboxMax, ownsDatabase } = this.#options;
+    const { replica, evicted, outboxMax, ownsDatabase } = this.#options;
     const window = evicted.open();
     try {
-      for (let after: Record<string, string> = {}; !this.#closed && ownsDatabase(); ) {
+      for (let after: Record<string, string> | undefined = {}; !this.#closed && ownsDatabase(); ) {
         this.#unwritten = this.#unwritten.filter((taskId) => replica.state.outbox.has(taskId));
         if (this.#unwritten.length >= outboxMax * OUTBOX_SHARE) {
           await sleep(OUTBOX_CHECK_MS);
           continue;
         }
-        const requests = await store.cancelRequests(after, PAGE_ROWS);
-        const open = requests.filter(({ taskId }) => !window.has(taskId) && this.#isOpen(taskId));
-        await Promise.all(open.map((request) => this.#propose(request)));
-        for (const { taskId } of open) this.#unwritten.push(taskId);
-        // The last row of a full page has the same owner as the row `PAGE_ROWS - 1` places before it.
-        const lastRows = requests.filter(({ owner }, i) => requests[i + 1 - PAGE_ROWS]?.owner === owner);
-        if (lastRows.length === 0) return;
-        after = Object.fromEntries(lastRows.map(({ owner, taskId }) => [owner, taskId]));
+        after &&= await this.#cancelPage(after, window);
+        await this.#expirePage(window);
+        if (after === undefined) return;
       }
     } finally {
       window.close();
     }
   }
 
-  /**
-   * Returns whether a task can still be cancelled. A task that is not in the replicated state is treated as pending.
-   */
-  #isOpen(taskId: string): boolean {
+  /** Cancels a page of each owner's requests. Returns the positions of the next pages, if there are any. */
+  async #cancelPage(after: Record<string, string>, window: Window): Promise<Record<string, string> | undefined> {
+    const requests = await this.#options.store.cancelRequests(after, PAGE_ROWS);
+    const open = requests.filter(({ taskId }) => this.#isOpen(taskId, window));
+    await Promise.all(open.map((request) => this.#propose(request)));
+    for (const { taskId } of open) this.#unwritten.push(taskId);
+    // The last row of a full page has the same owner as the row `PAGE_ROWS - 1` places before it.
+    const lastRows = requests.filter(({ owner }, i) => requests[i + 1 - PAGE_ROWS]?.owner === owner);
+    return lastRows.length === 0 ? undefined : Object.fromEntries(lastRows.map(({ owner, taskId }) => [owner, taskId]));
+  }
+
+  /** Ends a page of each owner's expired tasks. A task counts as expired until its end is written, so the next pass is soon. */
+  async #expirePage(window: Window): Promise<void> {
+    const { replica, store, pollIntervalMs } = this.#options;
+    const { tasks: expired, nextInMs = Number.POSITIVE_INFINITY } = await store.expiries(EXPIRED_ROWS);
+    const tasks = expired.filter(({ taskId }) => this.#isOpen(taskId, window));
+    if (tasks.length > 0) await replica.propose({ kind: 'tasks_expired', tasks });
+    for (const { taskId } of tasks) this.#unwritten.push(taskId);
+    clearTimeout(this.#nextDeadline);
+    if (nextInMs >= pollIntervalMs) return;
+    this.#nextDeadline = setTimeout(() => this.wake(), Math.max(OUTBOX_CHECK_MS, nextInMs));
+    this.#nextDeadline.unref();
+  }
+
+  /** Returns whether a task can still be ended. A task that is not in the replicated state is treated as pending. */
+  #isOpen(taskId: string, window: Window): boolean {
+    if (window.has(taskId)) return false;
     const task = this.#options.replica.state.tasks.get(taskId);
     return task === undefined || isLive(task) || task.phase === 'pending';
   }

@@ -19,6 +19,9 @@ import { ReadyMarks } from './ready-scan.ts';
  */
 export const CREDIT_MS_MAX = 10_000;
 
+/** Number of first owners among which `isNext` looks for one that can use a shared worker. */
+const RIVALS_MAX = 16;
+
 /** The scheduler's record of one owner. */
 export interface Account {
   readonly owner: string;
@@ -64,6 +67,18 @@ export class FairQueue {
   /** Returns whether an owner may have ready tasks. */
   isBacklogged(owner: string): boolean {
     return this.#accounts.get(owner)?.isBacklogged === true;
+  }
+
+  isDedicated(owner: string): boolean {
+    return this.#accounts.get(owner)?.isDedicated === true;
+  }
+
+  /** Returns whether no other backlogged owner has a better claim on a worker that is shared, or limited to `owners`. */
+  isNext(owner: string, owners: readonly string[] | undefined): boolean {
+    if (owners !== undefined) return !owners.some((other) => other !== owner && this.isBacklogged(other));
+    const tag = this.#accounts.get(owner)?.tag ?? this.#servedTag;
+    const others = [...this.#turns.lowest(RIVALS_MAX), ...this.#setAside];
+    return !others.some((other) => other.tag < tag && !other.isDedicated);
   }
 
   /** The owner whose turn it is. */

@@ -44,6 +44,12 @@ interface Observations {
   listsChunks: boolean;
 }
 
+interface Loan {
+  readonly owner: string;
+  /** If set, the loan is for one assignment of at least this priority, beside the owner's own work. */
+  readonly priority?: number | undefined;
+}
+
 export class Fleet {
   readonly breaker: CircuitBreaker;
   /** The eligible workers as of the last `refresh`, with the changes that the current scheduling pass has made. */
@@ -58,8 +64,8 @@ export class Fleet {
   readonly #observations = new WeakMap<Worker, Observations>();
   /** Time at which the leader first noticed that a worker had no task stream, by worker ID. */
   readonly #disconnectedMs = new Map<string, number>();
-  /** The owner to which each worker's spare slot is lent, by worker ID. */
-  readonly #loans = new Map<string, string>();
+  /** The loans of spare slots, by worker ID. */
+  readonly #loans = new Map<string, Loan>();
   /** IDs of the workers for which the current pass has planned a trial task. */
   readonly #trials = new Set<string>();
   /** The workers in service for each task of a pass. Each ejected worker would otherwise search the whole fleet. */
@@ -103,20 +109,21 @@ export class Fleet {
   takeSlot(view: WorkerView, task: TaskView): boolean {
     if (view.freeSlots > 0) view.freeSlots -= 1;
     else view.spareFor = undefined;
+    if (this.#loans.get(view.id)?.priority !== undefined) this.#loans.delete(view.id);
     if (this.breaker.stateOf(view.id, scopeOf(task)) === 'trial') this.#trials.add(view.id);
     return view.reliability(task) === RELIABILITY.proven;
   }
 
-  /** Lets an owner use a worker's spare slot whenever the worker is full of other owners' tasks. */
-  lend(workerId: string, owner: string): void {
-    this.#loans.set(workerId, owner);
+  /** Lets an owner use a worker's spare slot whenever the worker is full of other owners' tasks, or once for a `priority`. */
+  lend(workerId: string, owner: string, priority?: number): void {
+    this.#loans.set(workerId, { owner, priority });
     this.touch(workerId);
   }
 
-  /** Ends the loans of all workers but those in `workerIds`. */
+  /** Ends the loans of all workers but those in `workerIds`, and all loans for a priority. */
   keepLoans(workerIds: ReadonlySet<string>): void {
-    for (const id of this.#loans.keys()) {
-      if (workerIds.has(id)) continue;
+    for (const [id, { priority }] of this.#loans) {
+      if (workerIds.has(id) && priority === undefined) continue;
       this.#loans.delete(id);
       this.touch(id);
     }
@@ -301,11 +308,13 @@ export class Fleet {
       },
       admits: (task) => this.#admits(worker, task),
     };
-    if (isConnected && load === slots && load < loadMax && freeChunks > 0) view.spareFor = this.#loans.get(id);
+    const loan = isConnected && load === slots && load < loadMax && freeChunks > 0 ? this.#loans.get(id) : undefined;
+    view.spareFor = loan?.owner;
+    view.spareFromPriority = loan?.priority ?? 0;
     // The free memory matters only if the worker has a free slot.
     if (view.freeSlots === 0 && view.spareFor === undefined && !view.isUntried) return view;
     for (const { spec, tasks } of assignments) {
-      if (spec.owner === view.spareFor) view.spareFor = undefined;
+      if (spec.owner === view.spareFor && loan?.priority === undefined) view.spareFor = undefined;
       const { circuitDigest } = spec;
       const circuit = catalog.cached(circuitDigest);
       view.freeTaskBytes -= tasks * taskBytes(spec, circuit);

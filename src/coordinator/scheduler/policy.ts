@@ -36,6 +36,8 @@ export interface TaskView extends CircuitView {
   /** Whether the task may go only to workers whose invitation names its owner. */
   readonly isDedicated?: boolean | undefined;
   readonly kind: string;
+  /** Default: 0. */
+  readonly priority?: number;
   /** See `FailureHistory.recent`. */
   readonly failures: readonly Failure[];
   /** Whether the task has used so many attempts that, with the default limit, only one is left. */
@@ -56,6 +58,8 @@ export interface WorkerView {
   readonly loadMax: number;
   /** The owner for which the spare slot is free. Set only while all other slots are in use. */
   spareFor?: string | undefined;
+  /** The lowest priority of that owner's tasks for which the spare slot is free. Default: 0. */
+  spareFromPriority?: number;
   readonly memoryBytes: number;
   /** The part of `memoryBytes` not set aside for leased or planned tasks. Valid only if the worker has a free slot. */
   freeBytes: number;
@@ -203,6 +207,7 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
       for (const worker of candidates(task, workers)) {
         if (freeSlotsOf(worker, task.owner) === 0) continue;
         const usesSpareSlot = worker.freeSlots === 0;
+        if (usesSpareSlot && (task.priority ?? 0) < (worker.spareFromPriority ?? 0)) continue;
         if (bytesToAdd(worker, task, 1, usesSpareSlot) > worker.freeBytes) continue;
         if (best === undefined || prefer(task, worker, best)) best = worker;
       }

@@ -7,7 +7,7 @@
  * owner and of the owners that use those workers.
  */
 import type { LeaseRef } from '../state/index.ts';
-import { addTasks, bytesToAdd, type CircuitView, type TaskView, type WorkerView } from './policy.ts';
+import { addTasks, bytesToAdd, type CircuitView, keyLocality, type TaskView, type WorkerView } from './policy.ts';
 
 /** Time for which an owner waits, and for which an assignment runs, before the assignment can be preempted. */
 export const GRACE_MS = 3_000;
@@ -29,6 +29,8 @@ export interface Holding extends CircuitView {
   readonly owner: string;
   readonly workerId: string;
   readonly ageMs: number;
+  /** Default: 0. */
+  readonly priority?: number;
   /** The leases, in the order of the assignment. */
   readonly leases: readonly LeaseRef[];
 }
@@ -109,6 +111,32 @@ export function chooseChunkTails(task: TaskView, contention: Contention): (reado
     .map(({ leases }) => leases.slice(1));
 }
 
+/**
+ * Chooses a worker whose spare slot lets `task` pass its owner's running work of a lower priority. Returns undefined if the
+ * task needs no spare slot, or if every one is in use, lacks memory or is claimed by another owner.
+ */
+export function chooseSpareSlot(
+  task: TaskView,
+  { workers, holdings, reservations }: Pick<Contention, 'workers' | 'holdings' | 'reservations'>,
+): WorkerView | undefined {
+  const shares = new Shares(task.owner, { workers, holdings, weightOf: () => 1 });
+  const isLessUrgent = ({ owner, priority = 0 }: Holding) => owner === task.owner && priority < (task.priority ?? 0);
+  let best: WorkerView | undefined;
+  for (const worker of workers) {
+    const held = shares.on(worker.id);
+    const isFull = held.length >= worker.slots;
+    const fits = () => bytesToAdd(viewWith(worker, held), task, 1, isFull) <= viewWith(worker, held).freeBytes;
+    if (!worker.isConnected || held.length >= worker.loadMax || !fits()) continue;
+    const claims = reservations.filter(({ workerId }) => workerId === worker.id);
+    if (worker.spareFor !== undefined || claims.some(({ owner }) => owner !== task.owner)) continue;
+    if (!isFull) return undefined;
+    const isCloser =
+      best === undefined || keyLocality(task.circuitDigest, worker) > keyLocality(task.circuitDigest, best);
+    if (isCloser && held.some(isLessUrgent)) best = worker;
+  }
+  return best;
+}
+
 const lostMs = (victims: readonly Holding[]): number => victims.reduce((sum, { ageMs }) => sum + ageMs, 0);
 
 const firstOfEachOwner = <T extends { readonly owner: string }>(claims: readonly T[]): Set<T> =>
@@ -132,7 +160,7 @@ class Shares {
   readonly #bytesOf = new Map<Holding, number>();
   readonly #total = { slots: 0, bytes: 0, weight: 0 };
 
-  constructor(waitingOwner: string, { workers, holdings, weightOf }: Contention) {
+  constructor(waitingOwner: string, { workers, holdings, weightOf }: Omit<Contention, 'reservations' | 'sparedMs'>) {
     this.#weightOf = weightOf;
     for (const { id } of workers) this.#byWorker.set(id, []);
     this.holdings = holdings.filter(({ workerId }) => this.#byWorker.has(workerId));

@@ -4,7 +4,10 @@
  *
  * The waiting task reserves the worker before the assignments end, so the preempted owner cannot win the slot back. The
  * preemptor runs on a timer, apart from the scheduling passes. It reads the queue only while some assignment is slow.
+ *
+ * An urgent task, whose owner has running work of a lower priority, gets a spare slot as soon as it is submitted.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
@@ -16,7 +19,14 @@ import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { NO_COST, type SchedulingPolicy, type TaskView } from './policy.ts';
-import { chooseChunkTails, choosePreemption, GRACE_MS, type Holding, OVERDUE_MS } from './preemption-policy.ts';
+import {
+  chooseChunkTails,
+  choosePreemption,
+  chooseSpareSlot,
+  GRACE_MS,
+  type Holding,
+  OVERDUE_MS,
+} from './preemption-policy.ts';
 import { type Scheduler, taskViewOf } from './scheduler.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
@@ -26,7 +36,7 @@ export interface PreemptorOptions {
   readonly scheduler: Scheduler;
   readonly policy: SchedulingPolicy;
   readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached'>;
-  readonly fleet: Pick<Fleet, 'workers' | 'lend' | 'keepLoans'>;
+  readonly fleet: Pick<Fleet, 'index' | 'workers' | 'lend' | 'keepLoans'>;
   readonly leases: Pick<LeaseTable, 'ageMs'>;
   readonly speeds: Pick<WorkerSpeeds, 'unmeteredMs'>;
   readonly evicted: EvictedTasks;
@@ -39,6 +49,8 @@ export const PREEMPTION_INTERVAL_MS = 500;
 /** Maximum number of owners that one round considers, and of tasks that it considers for each of them. */
 const OWNERS_MAX = 8;
 const TASKS_MAX = 4;
+/** The pause after a search for urgent tasks: a minimum, and a multiple of the time that the search took. */
+const URGENT_PAUSE = { msMin: 50, factor: 4 };
 
 export class Preemptor {
   readonly #options: PreemptorOptions;
@@ -46,7 +58,10 @@ export class Preemptor {
   #waitingSinceMs = new Map<string, number>();
   /** The time of each owner's last preemption. */
   readonly #preemptedMs = new LRUCache<string, number>({ max: 1_024 });
+  /** The owners that may have urgent tasks. */
+  readonly #noticed = new Set<string>();
   #isRunning = false;
+  #isLending = false;
 
   constructor(options: PreemptorOptions) {
     this.#options = options;
@@ -64,6 +79,54 @@ export class Preemptor {
     this.#isRunning = false;
   }
 
+  /** Looks for urgent tasks of the owners. */
+  noticeTasks(owners: Iterable<string>): void {
+    for (const owner of owners) this.#noticed.add(owner);
+    if (!this.#isLending) void this.#lendToNoticed();
+  }
+
+  async #lendToNoticed(): Promise<void> {
+    const { now, logger } = this.#options;
+    this.#isLending = true;
+    // The loop also visits the owners that are noticed meanwhile.
+    for (const owner of this.#noticed) {
+      this.#noticed.delete(owner);
+      if (this.#hasFreeSlot(owner)) continue;
+      const startedMs = now();
+      await this.#lendToUrgent(owner).catch((err) => logger.debug({ err }, 'could not look for urgent tasks'));
+      await sleep(Math.max(URGENT_PAUSE.msMin, URGENT_PAUSE.factor * (now() - startedMs)), undefined, { ref: false });
+    }
+    this.#isLending = false;
+  }
+
+  #hasFreeSlot(owner: string): boolean {
+    const { fleet, scheduler } = this.#options;
+    return fleet.index.freeSlotsFor({ owner, isDedicated: scheduler.fair.isDedicated(owner) }) > 0;
+  }
+
+  /** Lends a spare slot for an owner's most urgent task. The slot costs the owner a turn, so it must be the owner's turn. */
+  async #lendToUrgent(owner: string): Promise<void> {
+    const { replica, scheduler, policy, fleet, evicted } = this.#options;
+    const window = evicted.open();
+    try {
+      const [next] = await this.#runnable(await scheduler.readFirst(owner, 1, true, 1));
+      if (next === undefined || replica.state.tasks.has(next.row.id) || window.has(next.row.id)) return;
+      const { row, task } = next;
+      const workers = policy
+        .candidates(task, fleet.workers())
+        .filter((view) => scheduler.fair.isNext(owner, view.owners));
+      const reservations = scheduler.reservations.list();
+      const worker = chooseSpareSlot(task, { workers, holdings: this.#holdings(), reservations });
+      if (worker === undefined || !scheduler.hasRoom(owner)) return;
+      scheduler.reservations.addFirst(row, worker.id);
+      fleet.lend(worker.id, owner, row.priority);
+      scheduler.wake();
+      this.#noticed.add(owner);
+    } finally {
+      window.close();
+    }
+  }
+
   async #round(): Promise<void> {
     const { store, scheduler, fleet, speeds, now } = this.#options;
     const slow = this.#holdings(1).filter(({ ageMs }) => ageMs >= PREEMPTION_INTERVAL_MS);
@@ -76,6 +139,7 @@ export class Preemptor {
     fleet.keepLoans(new Set(pastGrace.map(({ workerId }) => workerId)));
     if (slow.length === 0) return this.#waitingSinceMs.clear();
     const { owners, weights } = await store.readyOwners();
+    this.noticeTasks(owners.filter((waiting) => slow.some(({ owner }) => owner === waiting)));
     this.#waitingSinceMs = new Map(owners.map((owner) => [owner, this.#waitingSinceMs.get(owner) ?? now()]));
     const hasRival = (waiting: string) => slow.some(({ owner, ageMs }) => owner !== waiting && ageMs >= GRACE_MS);
     const due = [...this.#waitingSinceMs]
@@ -126,9 +190,14 @@ export class Preemptor {
 
   /** Reads the first ready tasks of an owner that could run, highest priority first. Unconfirmed faults come last. */
   async #nextTasks(owner: string): Promise<{ row: ReadyTask; task: TaskView }[]> {
-    const { scheduler, catalog } = this.#options;
+    const { scheduler } = this.#options;
     const others = await scheduler.readFirst(owner, TASKS_MAX, true);
     const rows = (others.length > 0 ? others : await scheduler.readFirst(owner, TASKS_MAX, false)).slice(0, TASKS_MAX);
+    return await this.#runnable(rows);
+  }
+
+  async #runnable(rows: readonly ReadyTask[]): Promise<{ row: ReadyTask; task: TaskView }[]> {
+    const { catalog } = this.#options;
     await catalog.refresh([...new Set(rows.map(({ circuitDigest }) => circuitDigest))]);
     return rows.flatMap((row) => {
       const circuit = catalog.cached(row.circuitDigest);
@@ -156,9 +225,9 @@ export class Preemptor {
 
   /** Returns the running assignments, oldest first, each with its first `leasesMax` leases. */
   #holdings(leasesMax?: number): Holding[] {
-    const { replica, catalog, leases, now } = this.#options;
+    const { replica, catalog, scheduler, leases, now } = this.#options;
     const chunks = [...replica.state.leases.values()].flatMap((byEpoch) => [...byEpoch]).sort((a, b) => a[0] - b[0]);
-    return chunks.map(([, ids]) => {
+    return chunks.map(([epoch, ids]) => {
       const tasks = [...ids].slice(0, leasesMax).map((id) => replica.state.tasks.get(id) as LiveTask);
       const held = tasks.map(liveLease) as [LeaseRef];
       const { owner, circuitDigest } = (tasks[0] as LiveTask).spec;
@@ -169,6 +238,7 @@ export class Preemptor {
         cost,
         workerId: held[0].workerId,
         ageMs: leases.ageMs(held[0], now()),
+        priority: scheduler.priorities.get(epoch) ?? 0,
         leases: held,
       };
     });

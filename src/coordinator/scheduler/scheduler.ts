@@ -16,6 +16,7 @@
  * a slot that no task could use is not offered again until its worker or the queue may have changed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import { FairCache, QUICK_PROOF_MS, SharedResource, ZkraftError } from '../../common/index.ts';
 import {
@@ -140,6 +141,8 @@ const BLOCKED_LOOKUP_ROWS = 64;
  */
 const BLOCKED_LIMITS = { max: 256, ttlMs: 60_000 };
 
+const PRIORITIES_MAX = 10_000;
+
 /** The progress of a pass through one owner's ready tasks. */
 interface Scan {
   readonly account: Account;
@@ -187,6 +190,7 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
   circuitDigest: row.circuitDigest,
   cost,
   kind: row.payload.kind,
+  priority: row.priority,
   failures: row.failures?.recent ?? [],
   isAtRisk: row.attempt - (row.failures?.excused ?? 0) >= AT_RISK_ATTEMPTS,
   isQuickItem:
@@ -235,6 +239,8 @@ export class Scheduler {
   readonly fair = new FairQueue();
   /** The tasks that have reserved a worker. A reservation outlasts the turn of the task's owner. */
   readonly reservations = new Reservations();
+  /** The priorities above 0 of this leader's assignments, by epoch. */
+  readonly priorities = new LRUCache<number, number>({ max: PRIORITIES_MAX });
   /** An upper bound on each owner's public signals. It is counted again only when it is large, which is rare. */
   #results: SharedResource;
   #countedMs = 0;
@@ -327,9 +333,10 @@ export class Scheduler {
     this.wake();
   }
 
-  /** Reads the first `rows` ready tasks of each of an owner's priorities, except those of blocked circuits. */
-  readFirst(owner: string, rows: number, exceptUnconfirmed: boolean): Promise<readonly ReadyTask[]> {
-    return this.#reader.readyTasks(readyFromStart(owner), rows, {
+  /** Reads the first `rows` ready tasks of each of an owner's priorities from `priorityMin`, except those of blocked circuits. */
+  readFirst(owner: string, rows: number, exceptUnconfirmed: boolean, priorityMin = 0): Promise<readonly ReadyTask[]> {
+    const levels = readyFromStart(owner).filter(({ priority }) => priority >= priorityMin);
+    return this.#reader.readyTasks(levels, rows, {
       exceptCircuits: this.#blocked.keys(),
       exceptUnconfirmed,
     });
@@ -854,6 +861,7 @@ export class Scheduler {
         return false;
       }
       this.counts.tasksAssigned += rows.length;
+      if (first.priority > 0) this.priorities.set(event.lease.epoch, first.priority);
       // The preemptor may have reserved a worker for one of these tasks during the pass.
       if (this.reservations.size > 0) for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');

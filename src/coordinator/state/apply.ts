@@ -10,7 +10,7 @@
 
 import { backoffMs } from '../../common/core/index.ts';
 import { claimsUnprovable, type Fault, type StagesMs } from '../../tasks/index.ts';
-import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
+import { type ChunkResult, type Command, decodeCommand, type StoredTask } from './commands.ts';
 import { countRetries, describeEnd, recordDeath, recordEnd, recordReturn } from './ends.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
@@ -169,7 +169,9 @@ function decide(state: CoordinatorState, command: Command, index: number): State
         requeue(state, lease, command.isWithdrawn ? WITHDRAWN : PREEMPTED, index),
       );
     case 'task_cancelled':
-      return cancel(state, command, index);
+      return abandon(state, command, { code: 'task_cancelled', message: plainText(command.reason) }, index);
+    case 'tasks_expired':
+      return command.tasks.flatMap((task) => abandon(state, task, EXPIRED, index));
     case 'task_orphaned':
       return adoptOrphan(state, command, index);
     case 'projected':
@@ -446,8 +448,9 @@ function requeue(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
   ];
 }
 
-function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, index: number): StateEvent[] {
-  const { taskId, requestId, traceId, attempt, reason } = command;
+/** Ends an unfinished task, with or without a lease. It fails if it has `EXPIRED`, and is otherwise cancelled. */
+function abandon(state: CoordinatorState, stored: StoredTask, error: TaskError, index: number): StateEvent[] {
+  const { taskId, requestId, traceId, attempt } = stored;
   const held = state.tasks.get(taskId);
   const isFinished = held !== undefined && !isLive(held) && held.phase !== 'pending';
   if (isFinished) return [stale(state, taskId)];
@@ -455,18 +458,19 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
   const lease = liveLease(held);
   if (held !== undefined && lease !== undefined) {
     dropLease(state, held);
-    events.push({ kind: 'lease_ended', lease, code: 'task_cancelled', reported: false });
+    events.push({ kind: 'lease_ended', lease, code: error.code, reported: false });
   }
   const task = held ?? newTask({ id: taskId, requestId, ...traceOf(state, traceId) }, NO_RETRY, attempt);
-  task.phase = 'cancelled';
+  task.phase = error === EXPIRED ? 'failed' : 'cancelled';
   task.workerId = null;
   task.epoch = null;
   task.notBeforeMs = null;
   task.completedAtMs = state.nowMs;
-  task.error = { code: 'task_cancelled', message: plainText(reason) };
+  task.error = error;
   state.tasks.set(taskId, task);
   touch(state, taskId, index);
-  return [...events, { kind: 'cancelled', taskId }];
+  if (error !== EXPIRED) return [...events, { kind: 'cancelled', taskId }];
+  return [...events, { kind: 'failed', taskId, attempt: task.attempt, code: error.code }];
 }
 
 function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'>, index: number): StateEvent[] {
@@ -549,6 +553,8 @@ const INPUT_LOST: Cause = {
   fault: 'infrastructure',
   retryable: false,
 };
+
+const EXPIRED: TaskError = { code: 'deadline_exceeded', message: 'the task was unfinished at its deadline' };
 
 const RETURNED = {
   code: 'shutting_down',

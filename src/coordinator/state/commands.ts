@@ -27,6 +27,14 @@ export interface ChunkResult extends Pick<LeaseRef, 'taskId' | 'attempt'> {
   readonly provingMs: number;
 }
 
+/** A task that need not be in the replicated state. If it is, only `taskId` is used. */
+export type StoredTask = {
+  readonly taskId: string;
+  readonly requestId: string;
+  readonly traceId?: string | undefined;
+  readonly attempt: number;
+};
+
 export type CommandBody =
   | {
       readonly kind: 'worker_added';
@@ -141,15 +149,9 @@ export type CommandBody =
    * `isWithdrawn`, keeps them from a shared worker because their owner has just been given dedicated workers.
    */
   | { readonly kind: 'tasks_preempted'; readonly leases: readonly LeaseRef[]; readonly isWithdrawn?: boolean }
-  | {
-      readonly kind: 'task_cancelled';
-      readonly taskId: string;
-      readonly requestId: string;
-      readonly traceId?: string | undefined;
-      /** Attempt number from the database row. Used only if the task is not in the replicated state. */
-      readonly attempt: number;
-      readonly reason: string;
-    }
+  | ({ readonly kind: 'task_cancelled'; readonly reason: string } & StoredTask)
+  /** End of unfinished tasks whose deadlines have passed on the database's clock. */
+  | { readonly kind: 'tasks_expired'; readonly tasks: readonly StoredTask[] }
   | {
       /** Expiry of a lease that exists in the database but not in the replicated state. */
       readonly kind: 'task_orphaned';
@@ -208,6 +210,13 @@ const isLease = (value: unknown): boolean =>
   isCount(value.epoch);
 
 const isLeases = (value: unknown): boolean => Array.isArray(value) && value.every(isLease);
+
+const isStoredTask = (value: unknown): boolean =>
+  isRecord(value) &&
+  isString(value.taskId) &&
+  isString(value.requestId) &&
+  (value.traceId === undefined || isString(value.traceId)) &&
+  isCount(value.attempt);
 
 const isFault = (value: unknown): boolean => FAULTS.some((fault) => fault === value);
 
@@ -316,10 +325,9 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
   chunk_expired: ({ leases, code, message }) => isLeases(leases) && isString(code) && isString(message),
   tasks_preempted: ({ leases }) => isLeases(leases),
-  task_cancelled: ({ taskId, requestId, traceId = '', attempt, reason }) =>
-    isString(taskId) && isString(requestId) && isString(traceId) && isCount(attempt) && isString(reason),
-  task_orphaned: ({ taskId, requestId, traceId = '', retry, attempt }) =>
-    isString(taskId) && isString(requestId) && isString(traceId) && isRule(retry) && isCount(attempt),
+  task_cancelled: (fields) => isStoredTask(fields) && isString(fields.reason),
+  tasks_expired: ({ tasks }) => Array.isArray(tasks) && tasks.every(isStoredTask),
+  task_orphaned: (fields) => isStoredTask(fields) && isRule(fields.retry),
   projected: ({ upto }) => isCount(upto),
   outbox_refilled: () => true,
   version_raised: ({ to }) => isCount(to),

@@ -77,7 +77,7 @@ export interface TaskError {
 export interface Task {
   /**
    * The task's specification. Contains only its IDs if the task entered the state without a lease, through
-   * `task_cancelled` or `task_orphaned`.
+   * `task_cancelled`, `tasks_expired` or `task_orphaned`.
    */
   readonly spec: TaskSpec | TaskIds;
   readonly retry: RetryRule;
@@ -460,7 +460,7 @@ export type StateEvent =
       readonly kind: 'lease_ended';
       readonly lease: LeaseRef;
       readonly code: string;
-      /** The kind of fault that ended the lease. Absent if the task was cancelled or preempted. */
+      /** The kind of fault that ended the lease. Absent if the task was cancelled or preempted, or has expired. */
       readonly fault?: Fault;
       /** Whether the worker's own report ended the lease. If so, the leader need not send the worker a cancellation. */
       readonly reported: boolean;

@@ -13,16 +13,21 @@ import type { CommandKind } from './commands.ts';
 import { FIRST_STATE_VERSION } from './model.ts';
 
 /** Highest state version that this release supports. */
-export const STATE_VERSION = 6;
+export const STATE_VERSION = 7;
 /** State version from which a task keeps its trace ID and its stages. */
 export const TIMINGS_VERSION = 4;
 /** State version from which the state lists deaths, and a registered worker keeps its last end and its process nonce. */
 export const DEATHS_VERSION = 5;
 /** State version from which a worker earns credit, its leases are kept and expired by chunk, and the history omits completions. */
 export const CREDIT_VERSION = 6;
+/** State version from which a task can end at its deadline. */
+export const DEADLINES_VERSION = 7;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
-const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = { chunk_expired: CREDIT_VERSION };
+const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {
+  chunk_expired: CREDIT_VERSION,
+  tasks_expired: DEADLINES_VERSION,
+};
 
 export interface StateVersions {
   readonly supported: number;

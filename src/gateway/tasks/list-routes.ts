@@ -13,7 +13,6 @@ import type {
   SubmissionRow,
   TaskRow,
   TaskStore,
-  TaskSummary,
   TreeStore,
 } from '../../store/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
@@ -62,7 +61,7 @@ export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
     const completeFrom = await deps.tasks.completeFrom(request.owner, query);
     const tasks = [];
     for (const row of rows) {
-      const summary = summarize(row, request);
+      const summary = summaryOf(row, request);
       tasks.push(withResults ? Object.assign(summary, await describeResult(row, deps)) : summary);
     }
     return successBody(request, {
@@ -149,11 +148,6 @@ export async function checkCircuitFilter(
   }
 }
 
-const summarize = (row: TaskSummary, reader: Reader): schemas.TaskSummaryJson => ({
-  priority: row.priority,
-  ...summaryOf(row, reader),
-});
-
 /** Returns the fields that `include=result` adds. */
 async function describeResult(row: TaskRow, { circuits }: ListDependencies) {
   const result = row.status === 'completed' ? resultOf(row, await circuits.pinnedBy(row)) : {};
@@ -161,7 +155,7 @@ async function describeResult(row: TaskRow, { circuits }: ListDependencies) {
 }
 
 function describeSubmission(row: SubmissionRow, reader: Reader) {
-  if (row.progress === undefined) return summarize(row, reader);
-  const { external_hash: _firstItemOnly, ...shared } = summarize(row, reader);
+  if (row.progress === undefined) return summaryOf(row, reader);
+  const { external_hash: _firstItemOnly, ...shared } = summaryOf(row, reader);
   return { ...shared, progress: row.progress };
 }

@@ -4,13 +4,16 @@ import { ELEMENT } from '../../api/common.ts';
 import type { Schema } from '../../api/json-schema.ts';
 import { canonicalHash } from '../../common/index.ts';
 
+/** These fields do not affect the proof. */
+const IGNORED = { priority: undefined, fresh: undefined, expires_at: undefined, expires_in: undefined };
+
 /**
  * Hashes the whole body of a validated submission, so that a new field needs no code here. `parsedFields` replace the
- * fields of the same names. A retry may change `priority` and `fresh`, which do not affect the proof.
+ * fields of the same names. A retry may change the fields in `IGNORED`.
  */
 export async function requestHash(request: FastifyRequest, parsedFields: object): Promise<Uint8Array> {
   const { routeOptions, itemChecks, admission } = request;
-  const body = { ...(request.body as object), ...parsedFields, priority: undefined, fresh: undefined };
+  const body = { ...(request.body as object), ...parsedFields, ...IGNORED };
   // A rejected item may have been replaced with a valid one, but the request must not equal a valid request.
   const hash = () =>
     canonicalHash([routeOptions.url, parseElements(body, routeOptions.schema?.body as Schema), itemChecks.rejected]);

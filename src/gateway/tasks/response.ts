@@ -1,7 +1,8 @@
 /** Converts task and batch rows to API responses. */
 
-import type { FastifyRequest } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { TaskResponse } from '../../api/tasks.ts';
+import { errorResponse } from '../../common/http/index.ts';
 import { invariant, setupStatusOf, unpackElements, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/internal.ts';
@@ -62,7 +63,9 @@ const progressOf = (row: TaskSummary | BatchRow) => ({
   task_id: row.id,
   status: row.status,
   attempt: row.attempt,
+  priority: row.priority,
   created_at: row.created_at.toISOString(),
+  expires_at: row.expires_at?.toISOString(),
   started_at: row.started_at?.toISOString(),
   completed_at: row.completed_at?.toISOString(),
   metadata: row.metadata ?? undefined,
@@ -161,4 +164,11 @@ export function resultOf(
     public_signals: values,
     named_public_signals: Object.fromEntries(values.map((value, i) => [names?.[i] ?? `public[${i}]`, value])),
   };
+}
+
+/** Sends a 409 error response that includes the task's current status. */
+export function sendStatusConflict(reply: FastifyReply, error: ZkraftError, task: TaskRow | BatchRow): FastifyReply {
+  const { request } = reply;
+  request.errorCode = error.code;
+  return reply.code(error.row.http).send({ ...errorResponse(error, request.id), status: task.status });
 }

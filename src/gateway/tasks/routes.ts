@@ -2,9 +2,16 @@
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { apiErrorResponses, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, noQuery, successBody } from '../../api/common.ts';
-import { merkleBody, merkleLimit, proveBody, transitionBody } from '../../api/submissions.ts';
+import {
+  merkleBody,
+  merkleLimit,
+  proveBody,
+  type TermsBody,
+  termsBody,
+  transitionBody,
+} from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
-import { errorResponse, type HttpServer } from '../../common/http/index.ts';
+import type { HttpServer } from '../../common/http/index.ts';
 import {
   ELEMENT_BYTES,
   type ErrorCode,
@@ -17,7 +24,7 @@ import {
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkPathFormat } from '../../prover/internal.ts';
-import type { BatchRow, ItemResult, Metadata, SubmittedTask, TaskRow } from '../../store/index.ts';
+import type { BatchRow, ItemResult, Metadata, SubmittedTask } from '../../store/index.ts';
 import { checkIdempotencyKey } from '../caller.ts';
 import type { HealthChecks } from '../service-routes.ts';
 import { checkItemSchemas } from './item-checks.ts';
@@ -33,9 +40,20 @@ import {
   parseProveRequest,
 } from './prove-request.ts';
 import { requestHash } from './request-hash.ts';
-import { failureOf, hasPaths, linkOf, type Reader, resultOf, statementOf, taskNotFound, treeOf } from './response.ts';
+import {
+  failureOf,
+  hasPaths,
+  linkOf,
+  type Reader,
+  resultOf,
+  sendStatusConflict,
+  statementOf,
+  taskNotFound,
+  treeOf,
+} from './response.ts';
 import { awaitOutcome, readStatus, type StatusDependencies, type WaitingRequest } from './status.ts';
 import { submit, type TaskRequest } from './submission.ts';
+import { addTermsRoute, readDeadline, readNewDeadline } from './terms.ts';
 import { TRANSITION_ERRORS, type Transitions } from './transitions.ts';
 
 export interface TaskRouteDependencies
@@ -68,7 +86,9 @@ const SUBMIT_RESPONSES = {
   202: schemas.submitResponse,
   200: {
     ...schemas.submitResponse,
-    description: 'An identical task already exists and is returned instead of a new one. The X-Cache header is HIT.',
+    description:
+      'An existing task is returned, with the higher of the two priorities, and X-Cache is HIT. It has the same idempotency key or, unless fresh is true, is ' +
+      'identical and completed. Identical requests share an unfinished task only if neither has an idempotency key and their deadlines are equal.',
   },
 };
 
@@ -81,6 +101,7 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
   addKeyRoute(api, deps);
   addResultsRoute(api, deps);
   addControlRoutes(api, deps);
+  addTermsRoute(api, deps);
   addDeleteRoute(api, deps);
 }
 
@@ -98,8 +119,8 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf, row, leaf_index, leaf_indices, key or items). ' +
           'With tree_id, root or version selects a retained version. ' +
           'A key requires the tree_id of a sparse tree. Its proof publishes the root, the key, whether it exists, its value and the external hash. ' +
-          'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes, metadata and stored ' +
-          'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
+          'Returns 202 once the task is stored, or 200 with the task of an identical request (same owner, circuit, Merkle paths, external hashes, ' +
+          'metadata and stored tree version). With ' +
           'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. If items are invalid, no task is created, ' +
           'and details.rejected_items lists them all. A leaf, row or key in a stored tree also needs the leaves scope.',
         tags: ['tasks'],
@@ -134,9 +155,8 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         summary: 'Submit a task to prove one or more inputs, or a witness, of a registered circuit',
         description:
           'A proof is accepted only if it has the submitted public inputs and the values in expected_public_signals. The operator ' +
-          'and the workers can read the private inputs. Returns 202 once the task is stored. An identical request (same owner, ' +
-          'circuit version, input values, expected values and metadata) returns the existing task with 200, unless fresh is true or that task ' +
-          'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. ' +
+          'and the workers can read the private inputs. Returns 202 once the task is stored, or 200 with the task of an identical request ' +
+          '(same owner, circuit version, input values, expected values and metadata). With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. ' +
           'If inputs are invalid, no task is created, and details.rejected_items lists them all. With paths, the gateway ' +
           'replaces each reference $NAME.FIELD at submission, and the response lists the version and root of each tree. Never copy ' +
           'untrusted strings into such a request. With witness, the proof has all public signals of the witness, and the task fails with ' +
@@ -167,8 +187,8 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
         summary: 'Submit a chain of proofs from one version of a stored tree to a later version',
         description:
           'The tree must be a fixed tree with the zero value 0 and public_leaves. The task is a batch whose items, the links, are proved in ' +
-          'parallel. /api/v1/tasks/{id}/results returns the links in order, each with its circuit, its leaves and its calldata. An identical ' +
-          'request returns the existing chain with 200, unless fresh is true or that chain failed or was cancelled. To retry one link, ' +
+          'parallel. /api/v1/tasks/{id}/results returns the links in order, each with its circuit, its leaves and its calldata. Returns 200 ' +
+          'with the chain of an identical request. To retry one link, ' +
           'resubmit its task_id.',
         tags: ['tasks'],
         querystring: noQuery,
@@ -212,7 +232,7 @@ async function checkWaitScope(request: FastifyRequest): Promise<void> {
 }
 
 type SubmissionRequest = FastifyRequest & {
-  body: { priority?: number; fresh?: boolean; metadata?: Metadata };
+  body: TermsBody & { fresh?: boolean; metadata?: Metadata };
   headers: { 'idempotency-key'?: string };
 };
 
@@ -245,6 +265,7 @@ async function accept(
   const hash = () => requestHash(request, { metadata, ...parsed.parsedFields });
   const options = {
     priority: request.body.priority ?? 0,
+    deadline: readDeadline(request.body),
     fresh: request.body.fresh ?? false,
     metadata,
     owner: request.owner,
@@ -495,12 +516,16 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
   api.post(
     '/tasks/:id/resubmit',
     {
-      config: { scope: 'submit' },
+      config: { scope: 'submit', isBodyOptional: true },
+      preValidation: async (request) => {
+        request.body ??= {};
+      },
       schema: {
         operationId: 'resubmitTask',
         summary: 'Resubmit a failed or cancelled task as a new task',
         description:
-          'The new task has the same statement, circuit version, priority and metadata, even if its stored tree has changed, and gives the ID of the original task in ' +
+          'The new task has the same statement, circuit version and metadata, even if its stored tree has changed. It keeps the priority and the deadline unless the body ' +
+          'gives others, which it must for a deadline that has passed. It gives the ID of the original task in ' +
           'resubmitted_from. Repeating the request returns the same new task with status 200, or resubmits that task if it has also failed or been cancelled. A task can be resubmitted only until ' +
           'its private input is erased (server.task_input_retention). A resubmitted item of a batch or chain replaces the original in the ' +
           'results of the batch, and the batch is unfinished until the new task finishes. ' +
@@ -508,6 +533,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: noQuery,
+        body: termsBody,
         response: {
           202: { ...schemas.controlResponse, description: 'A new task was created.' },
           200: {
@@ -518,6 +544,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
           ...apiErrorResponses(
             ...CONTROL_ERRORS,
             ...ENCRYPTION_ERRORS,
+            'invalid_priority',
             'circuit_not_found',
             'circuit_retired',
             'task_input_erased',
@@ -526,7 +553,11 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
             'storage_quota_exceeded',
             'cancellation_pending',
           ),
-          409: schemas.statusConflictResponse('task_not_failed', ['circuit_suspended', 'single_party_key']),
+          409: schemas.statusConflictResponse('task_not_failed', [
+            'circuit_suspended',
+            'single_party_key',
+            'deadline_required',
+          ]),
         },
       },
     },
@@ -535,6 +566,8 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
       const found = await tasks.resubmit(request.owner, id, request.id, {
         keyId: request.keyId,
         traceparent: traceparentOf(request),
+        priority: request.body.priority,
+        expiresAt: await readNewDeadline(request.body, tasks),
         admit: async (original, bytes) => {
           // The proof can publish leaves that the cancellation or the failure has kept private.
           if (hasPaths(original)) request.requireScope('leaves');
@@ -625,10 +658,3 @@ const batchNotResubmittable = (): ZkraftError =>
     field: 'id',
     remedy: 'send the original request again, or resubmit individual items by their task_id',
   });
-
-/** Sends a 409 error response that includes the task's current status. */
-function sendStatusConflict(reply: FastifyReply, error: ZkraftError, task: TaskRow | BatchRow): FastifyReply {
-  const { request } = reply;
-  request.errorCode = error.code;
-  return reply.code(error.row.http).send({ ...errorResponse(error, request.id), status: task.status });
-}

@@ -2,11 +2,12 @@
 import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import type { UsedTree } from '../../api/tasks.ts';
-import { ELEMENT_BYTES, invariant, sha256, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, invariant, isTerminal, sha256, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   type BatchRow,
   type BatchStore,
+  type Deadline,
   type Metadata,
   type NewBatch,
   type NewBatchItem,
@@ -69,7 +70,7 @@ export interface ChainOutline {
 export type SubmitOptions = Pick<
   Submission,
   'owner' | 'requestId' | 'traceparent' | 'idempotencyKey' | 'requestHash' | 'keyId' | 'priority' | 'fresh' | 'metadata'
->;
+> & { readonly deadline?: Deadline | undefined };
 
 export interface SubmissionDependencies {
   readonly tasks: TaskStore;
@@ -92,10 +93,27 @@ export function contentOf(
   return isBatch ? { kind: 'batch', items, order } : { kind: 'task', task };
 }
 
-/** Creates the requested task or batch. For a retried or duplicate request, returns the existing task or batch. */
+/**
+ * Creates the requested task or batch. For a retried or duplicate request, returns the existing one, which gets the
+ * request's priority if that is higher.
+ */
 export async function submit(
   request: TaskRequest,
   options: SubmitOptions,
+  deps: SubmissionDependencies,
+  admission: RequestAdmission,
+): Promise<Accepted> {
+  const { owner, requestId, keyId, priority } = options;
+  const { row, created } = await store(request, options, deps, admission);
+  const mayRaise = !created && priority > 0 && !isTerminal(row.status);
+  if (mayRaise)
+    await deps.tasks.changeTerms({ id: row.id, owner, by: owner, requestId, keyId, priority, onlyRaises: true });
+  return { row, created };
+}
+
+async function store(
+  request: TaskRequest,
+  { deadline, ...options }: SubmitOptions,
   deps: SubmissionDependencies,
   admission: RequestAdmission,
 ): Promise<Accepted> {
@@ -116,13 +134,15 @@ export async function submit(
   }
 
   let resolved: ResolvedRequest;
+  let expiresAt: Date | undefined;
   try {
+    expiresAt = deadline && (await tasks.resolveDeadline(deadline));
     resolved = await request.resolve();
   } catch (error) {
     return await existingOrThrow(error);
   }
   const { content } = resolved;
-  const submission = submissionOf(resolved, options);
+  const submission = { expiresAt, ...submissionOf(resolved, options) };
 
   if (content.kind === 'task') {
     const newTask = { payload: content.task.payload, input: content.task.input, ...submission };

@@ -54,7 +54,7 @@ function hasNodeTimers(): boolean {
 }
 
 /** Time after which a call on a borrowed thread no longer makes other jobs wait. Starting a thread is much faster. */
-const BORROW_MS = 1_000;
+const BORROW_MS = 500;
 /**
  * Time without a call after which a thread exits, unless it is one of `threadsMin`. A thread takes about 13 MiB, and
  * starting it takes about 0.15 s of CPU time.

@@ -195,6 +195,8 @@ interface BatchJson extends NonNullable<SubmissionRow['progress']> {
   status: 'open' | TerminalStatus;
   created_at: string;
   ended_at: string | null;
+  priority: number;
+  expires_at: string | null;
 }
 type SubmissionColumns = SummaryColumns & InputColumns & { batch: BatchJson | null };
 
@@ -435,7 +437,7 @@ export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'sampleQueue' 
 /** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
 function submissionOf(row: SubmissionColumns): SubmissionRow {
   if (row.batch === null) return { fault: faultOf(row), ...row };
-  const { id, size, completed, failed, cancelled, status, created_at, ended_at } = row.batch;
+  const { id, size, completed, failed, cancelled, status, created_at, ended_at, priority, expires_at } = row.batch;
   // Items are scheduled in request order, so the first item shows whether the batch has started.
   const hasStarted = row.attempt > 0 || completed + failed + cancelled > 0;
   return {
@@ -444,6 +446,8 @@ function submissionOf(row: SubmissionColumns): SubmissionRow {
     status: status === 'open' ? (hasStarted ? 'in_progress' : 'pending') : status,
     created_at: new Date(created_at),
     completed_at: ended_at === null ? null : new Date(ended_at),
+    priority,
+    expires_at: expires_at === null ? null : new Date(expires_at),
     progress: { size, completed, failed, cancelled },
     // These fields describe only the item.
     batch_id: null,

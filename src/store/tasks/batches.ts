@@ -9,7 +9,6 @@
  * the queries below read only the current item at each position.
  */
 import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import {
   BATCH_SIZE_MAX,
   fromHex,
@@ -32,12 +31,12 @@ import { joinSql, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { taskRowBytes } from '../storage.ts';
 import { type BatchProgress, batchProgress, type ProofTimes } from './batch-progress.ts';
 import { type CancelOutcome, type ControlRequest, cancellationPending, isOwnedBy } from './control.ts';
+import { duplicateId, type Sharing, sharingOf } from './duplicates.ts';
 import { claimKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
   groupKeyOf,
   type InputColumns,
-  keyedContentHash,
   keyedRequestHash,
   SMALL_INPUT_COLUMN,
   withInputs,
@@ -45,6 +44,7 @@ import {
 import { faultOf, HEX_DIGEST_COLUMN, IS_CURRENT_ITEM, secondsOf, type TaskColumns, type TaskRow } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
+import { updateItems } from './terms.ts';
 import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
 
 /** Maximum number of links in a transition chain. Any one update of a tree fits, whatever the size of the circuit. */
@@ -63,7 +63,8 @@ export type BatchStatus = 'pending' | 'in_progress' | TerminalStatus;
 export interface BatchRow
   extends BatchProgress,
     Pick<TaskRow, 'id' | 'owner' | 'circuit_id' | 'circuit_digest' | 'trees' | 'metadata' | 'request_id' | 'trace_id'>,
-    Pick<TaskRow, 'created_at' | 'started_at' | 'completed_at' | 'cancel_requested_at' | 'proving_seconds' | 'fault'> {
+    Pick<TaskRow, 'created_at' | 'started_at' | 'completed_at' | 'cancel_requested_at' | 'proving_seconds' | 'fault'>,
+    Pick<TaskRow, 'priority' | 'expires_at'> {
   /** Payload of the first item. */
   readonly payload: TaskPayload;
   /** The tree version at which a transition chain starts. */
@@ -104,10 +105,6 @@ export interface ResultsPage {
  * batch. If that batch has failed or been cancelled in the meantime, the store retries the insert.
  */
 const TRIES_MAX = 8;
-/** Delay between attempts to record a cancellation request on items that another transaction has locked. */
-const LOCK_RETRY_MS = 5;
-/** Maximum retries for recording a cancellation request on items that another transaction has locked. */
-const MARK_RETRIES_MAX = 100;
 
 /** Returns an item's value, or undefined if the item can inherit it from its batch. */
 const ownValue = (value: string | undefined, shared: string | undefined): string | undefined =>
@@ -118,7 +115,8 @@ const ownValue = (value: string | undefined, shared: string | undefined): string
  * notifies the leader, which has subscribed with `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
  */
 function insertion(id: string, batch: NewBatch, key: DataKey): Sql {
-  const { items, order = [...items.keys()], owner, fresh, circuitId, priority, requestId } = batch;
+  const { items, order = [...items.keys()], owner, circuitId, priority, requestId } = batch;
+  const { contentHash, isFresh, reuseHash, proofHash } = sharingOf(key, batch);
   const ids: string[] = [];
   for (const [rank, position] of order.entries()) ids[position] = itemId(id, rank);
   const inputs = items.map((item, position) => encryptInput(key, ids[position] as string, item));
@@ -142,19 +140,21 @@ function insertion(id: string, batch: NewBatch, key: DataKey): Sql {
   return sql`
 WITH batch AS (
   INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
-                       trees, from_version, payload, group_key)
-  VALUES (${id}, ${owner}, ${keyedContentHash(key, batch)}, ${fresh}, ${circuitId}, ${fromHex(batch.circuitDigest)},
+                       trees, from_version, payload, group_key, expires_at, proof_hash)
+  SELECT  ${id}, ${owner}, ${contentHash}, ${isFresh}, ${circuitId}, ${fromHex(batch.circuitDigest)},
           ${priority}, ${requestId}, cardinality(${itemIds}), ${sharedTrees}, ${batch.fromVersion}, ${sharedPayload},
-          ${groupKeyOf(key, batch)})
+          ${groupKeyOf(key, batch)}, ${batch.expiresAt}, ${proofHash}
+  WHERE zkraft_proved_in_batches(${owner}, ${reuseHash}) IS NULL
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
-  RETURNING id, owner, circuit_id, circuit_digest, priority, request_id, size, trees
+  RETURNING id, owner, circuit_id, circuit_digest, priority, request_id, size, trees, expires_at
 ), items AS (
   -- Only whole batches are deduplicated, so the items are fresh and have no content hash.
   INSERT INTO tasks (id, batch_id, position, payload, owner, fresh, circuit_id, circuit_digest, priority, trees, link,
-                     input_bytes, storage_bytes, metadata, traceparent)
+                     input_bytes, storage_bytes, metadata, traceparent, expires_at)
   SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, true, coalesce(given.circuit, circuit_id),
          coalesce(given.digest, circuit_digest), priority, given.trees::jsonb, given.link::json,
-         given.input_bytes, given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb, ${batch.traceparent}::text
+         given.input_bytes, given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb, ${batch.traceparent}::text,
+         expires_at
   FROM batch, ${unnest('given', itemArrays, 'number')}
 ), held AS (
   INSERT INTO task_trees SELECT batch.id, tree.id, min(tree.version)
@@ -171,10 +171,10 @@ WITH batch AS (
 SELECT id FROM batch`;
 }
 
-const findSame = (owner: string, contentHash: Buffer) => sql<{ id: string; is_cancelling: boolean }>`
+const findSame = (owner: string, sharing: Sharing) => sql<{ id: string; is_cancelling: boolean }>`
 SELECT id, cancel_requested_at IS NOT NULL AND status = 'open' AND EXISTS (
   SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling
-FROM batches WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
+FROM batches WHERE id = ${duplicateId('batches', owner, sharing)}`;
 
 /**
  * Returns a relation with the item that has `status` at `position`. OFFSET 0 keeps the condition on the
@@ -192,7 +192,7 @@ const ITEM_COUNTS = TASK_STATUSES.map((status) =>
 interface BatchColumns
   extends Pick<TaskColumns, 'id' | 'owner' | 'circuit_id' | 'trees' | 'metadata' | 'request_id'>,
     Pick<TaskColumns, 'attempt' | 'created_at' | 'started_at' | 'cancel_requested_at' | 'traceparent' | 'proving_ms'>,
-    Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures'>,
+    Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures' | 'priority' | 'expires_at'>,
     Record<`count_${TaskStatus}`, number>,
     WaitColumns {
   status: 'open' | TerminalStatus;
@@ -211,7 +211,7 @@ interface BatchColumns
  */
 const find = (id: string, owner: string | undefined) => sql<BatchColumns>`
 SELECT id, owner, status, circuit_id, circuit_digest, trees, request_id, created_at, cancel_requested_at, size, from_version,
-  ended_at, last_proof_at, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
+  priority, expires_at, ended_at, last_proof_at, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
   (SELECT sum(proving_ms) FROM tasks WHERE batch_id = batches.id AND batches.ended_at IS NOT NULL
    HAVING every(proving_ms IS NOT NULL)) AS proving_ms
 FROM batches
@@ -346,8 +346,8 @@ export class BatchStore {
   async findSameBatch(batch: NewBatch): Promise<BatchRow | undefined> {
     const { owner, fresh } = batch;
     if (fresh) return undefined;
-    const contentHash = keyedContentHash(await this.#keyring.tasks(), batch);
-    const [same] = await this.#database.query('looking for a duplicate batch', findSame(owner, contentHash));
+    const sharing = sharingOf(await this.#keyring.tasks(), batch);
+    const [same] = await this.#database.query('looking for a duplicate batch', findSame(owner, sharing));
     if (!same || same.is_cancelling) return undefined;
     await this.#database.awaitStandby();
     return this.findBatch(owner, same.id);
@@ -434,26 +434,9 @@ export class BatchStore {
         UPDATE batches SET cancel_requested_at = now()
         WHERE id = ${id} AND cancel_requested_at IS NULL AND status = 'open' RETURNING id
       ) ${auditChanged(sql`requested`, { actor: by, requestId, keyId }, 'task.cancel')} RETURNING id`);
-    const isUnmarked = sql`batch_id = ${id} AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
     // Mark the items even if cancellation was already requested, because that request may have been interrupted.
-    for (let retries = 0; ; retries += 1) {
-      // Skip locked items, because waiting for them could deadlock with the leader's task updates.
-      await run(sql`
-        WITH open AS (SELECT id FROM tasks WHERE ${isUnmarked} FOR UPDATE SKIP LOCKED)
-        UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = ${by}, cancel_request_id = ${requestId}
-        FROM open WHERE tasks.id = open.id`);
-      const [unmarked] = await run(sql<{ items: number }>`
-        SELECT count(*)::int AS items FROM tasks WHERE ${isUnmarked}`);
-      if (unmarked?.items === 0) break;
-      if (retries >= MARK_RETRIES_MAX) {
-        throw new ZkraftError(
-          'database_unavailable',
-          'some batch items stayed locked by other transactions and could not be cancelled',
-          { remedy: 'retry the request' },
-        );
-      }
-      await sleep(LOCK_RETRY_MS);
-    }
+    const marks = sql`cancel_requested_at = now(), cancel_requested_by = ${by}, cancel_request_id = ${requestId}`;
+    await updateItems(run, id, sql`cancel_requested_at IS NULL`, marks);
     const batch = (await this.findBatch(owner, id)) ?? before;
     if (requested) return { batch, outcome: 'requested' };
     await this.#database.awaitStandby();
@@ -472,7 +455,7 @@ function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) =>
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       const [inserted] = await run(insert);
       if (inserted) return id;
-      const [same] = await run(findSame(batch.owner, keyedContentHash(key, batch)));
+      const [same] = await run(findSame(batch.owner, sharingOf(key, batch)));
       if (same?.is_cancelling) throw cancellationPending('batch');
       if (same) return same.id;
     }
@@ -534,7 +517,9 @@ function batchRowOf(row: BatchColumns): BatchRow {
     metadata: row.metadata,
     from_version: row.from_version === null ? undefined : Number(row.from_version),
     attempt: row.attempt,
-    fault: row.failures?.recent.at(-1)?.fault,
+    priority: row.priority,
+    expires_at: row.expires_at,
+    fault: faultOf({ ...row, status: 'failed' }),
     failure:
       row.error_code === null
         ? undefined

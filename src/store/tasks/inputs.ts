@@ -64,9 +64,6 @@ export function decryptInput(key: DataKey, row: InputColumns): Uint8Array | unde
   }
 }
 
-export const keyedContentHash = (key: DataKey, { owner, contentHash }: Submission): Buffer =>
-  key.mac('task content', owner, contentHash);
-
 export const keyedRequestHash = (key: DataKey, owner: string, requestHash: Uint8Array): Buffer =>
   key.mac('task request', owner, requestHash);
 

@@ -12,6 +12,7 @@ import { unnest } from '../arrays.ts';
 import type { Database } from '../database.ts';
 import { type Run, type Sql, sql } from '../sql.ts';
 import { taskRowBytes } from '../storage.ts';
+import type { Sharing } from './duplicates.ts';
 import type { EncryptedInput } from './inputs.ts';
 import type { NewTask } from './submission-types.ts';
 
@@ -19,7 +20,7 @@ import type { NewTask } from './submission-types.ts';
 export interface EncryptedTask extends EncryptedInput {
   readonly id: string;
   readonly task: Omit<NewTask, 'input' | 'contentHash' | 'requestHash' | 'group'>;
-  readonly contentHash: Buffer;
+  readonly sharing: Sharing;
   readonly groupKey: Buffer;
 }
 
@@ -48,10 +49,10 @@ WITH given AS (
   SELECT * FROM ${relationOf(tasks)}
 ), task AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-                     priority, request_id, input_bytes, storage_bytes, metadata, traceparent)
+                     priority, request_id, input_bytes, storage_bytes, metadata, traceparent, expires_at, proof_hash)
   SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-         priority, request_id, octet_length(ciphertext), storage_bytes, metadata, traceparent
-  FROM given ORDER BY owner, content_hash
+         priority, request_id, octet_length(ciphertext), storage_bytes, metadata, traceparent, expires_at, proof_hash
+  FROM given WHERE zkraft_proved_in_tasks(owner, reuse_hash) IS NULL ORDER BY owner, content_hash
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING id, owner, circuit_id, request_id
 ), inputs AS (
@@ -82,8 +83,11 @@ const relationOf = (tasks: readonly EncryptedTask[]): Sql =>
   unnest('row', {
     id: sql`${tasks.map(({ id }) => id)}::uuid[]`,
     owner: sql`${tasks.map(({ task }) => task.owner)}::text[]`,
-    content_hash: sql`${tasks.map(({ contentHash }) => contentHash)}::bytea[]`,
-    fresh: sql`${tasks.map(({ task }) => task.fresh)}::boolean[]`,
+    content_hash: sql`${tasks.map(({ sharing }) => sharing.contentHash)}::bytea[]`,
+    fresh: sql`${tasks.map(({ sharing }) => sharing.isFresh)}::boolean[]`,
+    reuse_hash: sql`${tasks.map(({ sharing }) => sharing.reuseHash)}::bytea[]`,
+    proof_hash: sql`${tasks.map(({ sharing }) => sharing.proofHash)}::bytea[]`,
+    expires_at: sql`${tasks.map(({ task }) => task.expiresAt)}::timestamptz[]`,
     circuit_id: sql`${tasks.map(({ task }) => task.circuitId)}::text[]`,
     circuit_digest: sql`${tasks.map(({ task }) => Buffer.from(task.circuitDigest, 'hex'))}::bytea[]`,
     payload: sql`${tasks.map(({ task }) => JSON.stringify(task.payload))}::jsonb[]`,

@@ -4,6 +4,7 @@ import type { FailureHistory, TaskPayload } from '../../tasks/index.ts';
 import { bytesArray, plainArray, textArray, timeArray, unnest } from '../arrays.ts';
 import { param, sql } from '../sql.ts';
 import { inherited, traceOf } from './rows.ts';
+import { IS_IN_TIME } from './terms.ts';
 import { HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** The fields that the scheduler needs to lease a task. The input is read later, when the task is sent to a worker. */
@@ -72,7 +73,7 @@ interface CommonJson
   readonly isDedicated: boolean;
 }
 
-/** Tasks with equal values of this expression have equal values in `CommonJson`. */
+/** Tasks with equal priorities and equal values of this expression have equal values in `CommonJson`. */
 const COMMON_KEY = sql`CASE WHEN request_id IS NULL AND link IS NULL THEN batch_id END`;
 const COMMON_JSON = sql`json_build_object(
   'owner', owner, 'circuitId', circuit_id, 'circuitDigest', encode(circuit_digest, 'hex'), 'priority', priority,
@@ -102,11 +103,12 @@ export function selectReady(after: readonly ReadyKey[], limit: number, filter: R
   });
   return sql<ReadyColumns>`
 SELECT tasks.id, position, input_bytes, attempt, failures, payload,
-  CASE WHEN ${COMMON_KEY} = lag(${COMMON_KEY}) OVER () THEN NULL ELSE ${COMMON_JSON} END AS common
+  CASE WHEN ${COMMON_KEY} = lag(${COMMON_KEY}) OVER () AND priority = lag(priority) OVER () THEN NULL ELSE ${COMMON_JSON} END AS common
 FROM (
   SELECT ready.* FROM ${levels} CROSS JOIN LATERAL (
     SELECT * FROM tasks
-    WHERE status = 'pending' AND cancel_requested_at IS NULL AND id NOT IN (SELECT unnest(${plainArray(except)}::uuid[]))
+    WHERE status = 'pending' AND cancel_requested_at IS NULL AND ${IS_IN_TIME}
+      AND id NOT IN (SELECT unnest(${plainArray(except)}::uuid[]))
       AND circuit_digest <> ALL(${bytesArray(exceptCircuits.map(fromHex))}::bytea[])
       AND (not_before IS NULL OR not_before <= ${now} OR not_before > ${now} + interval '2 minutes')
       AND (${exceptUnconfirmed}::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE

@@ -30,7 +30,7 @@ const summaryColumns = (
 ): Sql => sql`id, owner, circuit_id, priority, attempt, created_at,
   batch_id, position, failures, ${column('payload')}, ${column('request_id')}, ${column('trees')}, ${HEX_DIGEST_COLUMN},
   traceparent, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at,
-  cancel_requested_by, resubmitted_from, metadata`;
+  cancel_requested_by, resubmitted_from, metadata, expires_at`;
 export const SUMMARY_COLUMNS = summaryColumns(inheritedColumn);
 export interface SummaryColumns {
   readonly id: string;
@@ -38,6 +38,7 @@ export interface SummaryColumns {
   readonly circuit_id: string;
   readonly payload: TaskPayload;
   readonly priority: number;
+  readonly expires_at: Date | null;
   readonly attempt: number;
   readonly request_id: string;
   readonly created_at: Date;
@@ -111,8 +112,11 @@ export interface TaskRow extends TaskSummary, TaskColumns {
   readonly waiting_reason?: string;
 }
 
-export const faultOf = ({ status, failures }: Pick<SummaryColumns, 'status' | 'failures'>): Fault | undefined =>
-  status === 'failed' ? failures?.recent.at(-1)?.fault : undefined;
+/** Returns the cause of the attempt with which a task has failed. No attempt causes an expiry. */
+export const faultOf = (
+  row: Pick<SummaryColumns, 'error_code' | 'failures'> & { status: string },
+): Fault | undefined =>
+  row.status === 'failed' && row.error_code !== 'deadline_exceeded' ? row.failures?.recent.at(-1)?.fault : undefined;
 
 export const secondsOf = (ms: string | null): number | undefined => (ms === null ? undefined : Number(ms) / 1_000);
 

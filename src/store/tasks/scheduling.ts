@@ -24,6 +24,7 @@ import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { TaskInputs } from './inputs.ts';
 import { type ReadyFilter, type ReadyKey, type ReadyTask, readyTasksOf, selectReady } from './ready.ts';
 import { inheritedColumn, type TaskEvent, traceOf } from './rows.ts';
+import { type Expiries, readExpiries } from './terms.ts';
 import { TRACED_JSON, type TracedJson, type TracedTask, tracedTaskOf } from './traced.ts';
 import { HAS_LEADER } from './waiting-reasons.ts';
 
@@ -330,7 +331,7 @@ export class PgSchedulingStore {
    * - `options.exceptCircuits`: digests of the circuits whose tasks are omitted.
    * - `options.exceptUnconfirmed`: whether to omit the tasks whose reported fault awaits confirmation.
    *
-   * Tasks with a cancellation request are always omitted.
+   * Tasks that have a cancellation request or have expired are always omitted.
    */
   async readyTasks(after: readonly ReadyKey[], limit: number, filter: ReadyFilter = {}): Promise<readonly ReadyTask[]> {
     checkLimit(limit);
@@ -393,13 +394,19 @@ export class PgSchedulingStore {
     }));
   }
 
+  /** Lists up to `limit` unfinished tasks of each owner whose deadlines have passed. */
+  expiries(limit: number): Promise<Expiries> {
+    checkLimit(limit);
+    return readExpiries(this.#database.runner('reading expired tasks'), limit);
+  }
+
   /**
    * Calls `listener` with the owners of newly inserted tasks. Several inserts may result in one call. Each time the
-   * notification connection is established, the owners are undefined, because notifications may have been lost. Returns
-   * a function that unsubscribes.
+   * notification connection is established, the owners are undefined, because notifications may have been lost. They
+   * are also undefined after a change of a priority or deadline. Returns a function that unsubscribes.
    */
   onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
-    return this.#on(INSERTED_CHANNEL, listener);
+    return this.#on(INSERTED_CHANNEL, (owners) => listener(owners?.has('') ? undefined : owners));
   }
 
   /** Subscribes to cancellation requests, in the same way as `onInserted`. */

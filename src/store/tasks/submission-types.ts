@@ -17,7 +17,7 @@ export interface TreeReference {
  */
 export interface Submission {
   readonly owner: string;
-  /** Hash of the statements to prove. Submissions of one owner with equal hashes are duplicates. */
+  /** Hash of the statements to prove. Submissions of one owner with equal hashes can be duplicates; see duplicates.ts. */
   readonly contentHash: Uint8Array;
   /** Hash of the request, used to detect reuse of an idempotency key for another request. Default: `contentHash`. */
   readonly requestHash?: Uint8Array;
@@ -33,6 +33,8 @@ export interface Submission {
   readonly resultBytes?: number;
   readonly metadata?: Metadata;
   readonly priority: number;
+  /** The time at which the tasks fail if they are unfinished. */
+  readonly expiresAt?: Date | undefined;
   readonly requestId: string;
   /** The request's W3C `traceparent` header, from `traceparentOf`. */
   readonly traceparent?: string | undefined;

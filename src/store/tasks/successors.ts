@@ -25,8 +25,10 @@ import {
   type TaskRow,
   taskRowOf,
 } from './rows.ts';
+import { chainHasNoDeadline, changeTerms, IS_IN_TIME, type Terms } from './terms.ts';
 
-export interface ResubmitOptions {
+/** The successor has the original's priority and deadline, unless these options give others. */
+export interface ResubmitOptions extends Terms {
   /** ID of the caller's API key, for the audit log. */
   readonly keyId?: string | undefined;
   /** The request's W3C `traceparent` header. The successor belongs to that trace. */
@@ -50,7 +52,7 @@ export interface ResubmitOutcome {
 
 /**
  * A task, the failed and cancelled items of a batch, or the tasks that have failed since a time. The last form omits input
- * faults, and tasks and batches with a cancellation request. It includes circuit faults, because a worker's wrong
+ * faults, tasks whose deadlines have passed, and tasks and batches with a cancellation request. It includes circuit faults, because a worker's wrong
  * limits can look like one, and a circuit that is really broken is suspended again.
  */
 export type RequeueSelection =
@@ -77,7 +79,7 @@ interface Successor extends EncryptedInput {
 
 interface InsertOptions
   extends Pick<ControlRequest, 'by' | 'requestId'>,
-    Pick<ResubmitOptions, 'keyId' | 'traceparent'> {
+    Pick<ResubmitOptions, 'keyId' | 'traceparent' | 'priority' | 'expiresAt'> {
   /** Whether to create a successor even if an identical task exists. */
   readonly fresh?: boolean;
   readonly skipsCancelledBatch?: boolean;
@@ -98,14 +100,15 @@ WITH RECURSIVE line AS (
 )
 SELECT id FROM line ORDER BY depth DESC LIMIT 1)`;
 
-const findLatest = (id: string, owner?: string) => sql<TaskColumns & { storage_bytes: number }>`
-SELECT ${TASK_COLUMNS}, storage_bytes FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
+const findLatest = (id: string, owner?: string) => sql<TaskColumns & { storage_bytes: number; is_in_time: boolean }>`
+SELECT ${TASK_COLUMNS}, storage_bytes, ${IS_IN_TIME} AS is_in_time FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
 
-const findDuplicate = (id: Sql) => sql<TaskColumns>`
+/** Finds a task's successor or, with `mayJoin`, an identical task that other requests can share. */
+const findDuplicate = (id: Sql, mayJoin: boolean) => sql<TaskColumns>`
 SELECT ${TASK_COLUMNS} FROM tasks
 WHERE status NOT IN ('failed', 'cancelled') AND (
   resubmitted_from = ${id}
-  OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = ${id} AND NOT fresh)))
+  OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = ${id} AND NOT fresh AND ${mayJoin})))
 ORDER BY created_at LIMIT 1`;
 
 /** One statement must be able to delete a batch with all its successors, or retention would stop for every owner. */
@@ -122,9 +125,10 @@ const INPUT_COLUMNS = sql<
   InputColumns & Pick<TaskColumns, 'payload'>
 >`id, ${inheritedColumn('payload')}, ${INPUT_COLUMN}`;
 const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, ${HEX_DIGEST_COLUMN}, input_bytes,
-  ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
+  ${IS_IN_TIME} AS is_in_time, ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
 interface CandidateColumns extends Pick<TaskColumns, 'id' | 'owner' | 'batch_id' | 'circuit_digest'> {
   input_bytes: number;
+  is_in_time: boolean;
   is_replaced: boolean;
   has_input: boolean | null;
 }
@@ -145,7 +149,7 @@ type ScanFilter = { failedSince: Date; createdUntil: Date; owner: string | undef
  */
 const scanFailed = (after: ScanPosition, filter: ScanFilter) => sql<ScanColumns>`
 SELECT id, created_at, completed_at >= ${filter.failedSince} AND owner = coalesce(${filter.owner}, owner)
-  AND failures #>> '{recent,-1,fault}' IS DISTINCT FROM 'input' AND cancel_requested_at IS NULL
+  AND failures #>> '{recent,-1,fault}' IS DISTINCT FROM 'input' AND cancel_requested_at IS NULL AND ${IS_IN_TIME}
   AND (SELECT cancel_requested_at FROM batches WHERE id = tasks.batch_id) IS NULL AS is_selected
 FROM (
   SELECT * FROM tasks
@@ -156,7 +160,9 @@ WHERE created_at <= ${filter.createdUntil} ORDER BY created_at, id`;
 
 /** The originals must be single tasks, or items of one batch. Locking several batches could deadlock with the leader. */
 function insertion(successors: readonly Successor[], options: InsertOptions) {
-  const { by, keyId, fresh = false } = options;
+  const { by, keyId, priority, expiresAt } = options;
+  // With another deadline, the hash of the content no longer tells who may join the successor.
+  const isUnshared = options.fresh === true || expiresAt !== undefined;
   const requestId = param(options.requestId);
   const skipsCancelledBatch = param(options.skipsCancelledBatch ?? false);
   const given = unnest('given', {
@@ -171,11 +177,12 @@ WITH given AS (
 ), created AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
                      priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata,
-                     traceparent)
-  SELECT new_id, owner, content_hash, fresh OR ${fresh}, circuit_id, circuit_digest,
+                     traceparent, expires_at, proof_hash)
+  SELECT new_id, owner, content_hash, fresh OR ${isUnshared}, circuit_id, circuit_digest,
          ${inherited('payload')}, ${inherited('group_key')}, ${inherited('trees')},
-         priority, ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
-         ${options.traceparent}::text
+         coalesce(${priority}, priority), ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
+         ${options.traceparent}::text, ${expiresAt === undefined ? sql`expires_at` : sql`${expiresAt}::timestamptz`},
+         coalesce(proof_hash, CASE WHEN ${isUnshared} AND NOT fresh THEN content_hash END)
   FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
   WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}
     -- Wait for a concurrent deletion of the batch, which would otherwise leave the successor behind.
@@ -230,21 +237,34 @@ export class TaskSuccessors {
     owner: string,
     id: string,
     requestId: string,
-    { keyId, traceparent, admit }: ResubmitOptions = {},
+    { admit, ...options }: ResubmitOptions = {},
   ): Promise<ResubmitOutcome | undefined> {
     if (!isUuid(id)) return undefined;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       const [row] = await this.#run(findLatest(id, owner));
       if (!row) return undefined;
       const latest = taskRowOf(row);
-      const [existing] = isUnsuccessful(latest) ? await this.#run(findDuplicate(param(latest.id))) : [row];
+      const mayJoin = options.expiresAt === undefined && row.is_in_time;
+      const [existing] = isUnsuccessful(latest) ? await this.#run(findDuplicate(param(latest.id), mayJoin)) : [row];
       if (existing) {
         const task = taskRowOf(existing);
         if (task.id === id.toLowerCase()) return { task, outcome: 'rejected' };
         if (isCancelling(task)) throw cancellationPending('task');
+        const { keyId, priority = latest.priority } = options;
+        await changeTerms(this.#database, {
+          id: task.id,
+          owner,
+          by: owner,
+          requestId,
+          keyId,
+          priority,
+          onlyRaises: true,
+        });
         await this.#database.awaitStandby();
         return { task, outcome: 'duplicate' };
       }
+      if (options.expiresAt === undefined && !row.is_in_time) throw deadlinePassed();
+      if (options.expiresAt && row.link !== null) throw chainHasNoDeadline();
       const [batch] = row.batch_id ? await this.#run(isBatchFull(param(row.batch_id))) : [];
       if (batch?.is_full) {
         const message = 'the items of this batch have already been repeated as often as it has items, plus 10 times';
@@ -255,7 +275,7 @@ export class TaskSuccessors {
       if (error) throw error;
       const [{ id: newId, ciphertext }] = successors as [Successor];
       await admit?.(latest, row.storage_bytes + ciphertext.length + INPUT_OVERHEAD_BYTES + AUDIT_BYTES);
-      const created = await this.#insert(successors, { by: owner, requestId, keyId, traceparent });
+      const created = await this.#insert(successors, { by: owner, requestId, ...options });
       const task = created.size > 0 && (await this.latest(newId));
       if (task) return { task, outcome: 'created' };
     }
@@ -321,12 +341,14 @@ export class TaskSuccessors {
     const rows = ids.length === 0 ? [] : await this.#run(readEach(ids, CANDIDATE_COLUMNS));
     const circuitErrors = new Map<string, ZkraftError | undefined>();
     const erased = inputErased();
+    const expired = deadlinePassed();
     const decided: RequeueOutcome[] = [];
     const eligible: CandidateColumns[] = [];
     for (const row of rows) {
       const digest = row.circuit_digest;
       if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
-      const obstacle = row.has_input ? circuitErrors.get(digest) : erased;
+      const unprovable = row.has_input ? circuitErrors.get(digest) : erased;
+      const obstacle = row.is_in_time ? unprovable : expired;
       const outcome = row.is_replaced ? 'duplicate' : obstacle;
       if (outcome || options.isDryRun) decided.push({ id: row.id, owner: row.owner, outcome: outcome ?? 'created' });
       else eligible.push(row);
@@ -397,6 +419,11 @@ const isCancelling = (task: TaskRow): boolean => task.cancel_requested_at !== nu
 
 const notFailed = (problem: string): ZkraftError =>
   new ZkraftError('task_not_failed', `${problem}; only a failed or cancelled task can be requeued`);
+
+const deadlinePassed = (): ZkraftError =>
+  new ZkraftError('deadline_required', "the task's deadline has passed, so a new task cannot keep it", {
+    field: 'expires_at',
+  });
 
 const inputLost = (code: 'task_input_erased' | 'data_corrupt', problem: string): ZkraftError =>
   new ZkraftError(code, `the task's private input ${problem}, so the task cannot be resubmitted`, {

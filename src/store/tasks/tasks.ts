@@ -18,13 +18,13 @@ import { ReadBatcher } from '../read-batcher.ts';
 import { joinSql, onlyRow, param, type Run, type Sql, sql } from '../sql.ts';
 import { type CancelOutcome, cancellationPending, type TaskControl, type TaskHistory } from './control.ts';
 import { completeFrom, isDeletedTree } from './deletions.ts';
+import { duplicateId, type Sharing, sharingOf } from './duplicates.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
   eraseInputs,
   groupKeyOf,
   type InputColumns,
-  keyedContentHash,
   keyedRequestHash,
   SMALL_INPUT_COLUMN,
   withInputs,
@@ -45,6 +45,7 @@ import { type ListPage, type ListQuery, lookAhead, matches, readPage } from './s
 import type { NewTask } from './submission-types.ts';
 import type { ResubmitOptions, ResubmitOutcome, TaskSuccessors } from './successors.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
+import { changeTerms, type Deadline, resolveDeadline, type TermsChange } from './terms.ts';
 import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
 
 export interface TaskListQuery extends ListQuery {
@@ -86,9 +87,9 @@ const READ_ROWS_MAX = 256;
 
 const OUTCOME_COLUMNS = sql`id, owner, status, circuit_id, trees`;
 
-const findSame = (owner: string, contentHash: Buffer) => sql<SubmittedTask & { is_cancelling: boolean }>`
+const findSame = (owner: string, sharing: Sharing) => sql<SubmittedTask & { is_cancelling: boolean }>`
 SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
-WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
+WHERE id = ${duplicateId('tasks', owner, sharing)}`;
 
 /** Reads the tasks of a page, among `ids` if they are given. The task that reaches `bytesMax` is the last. */
 function listTasks(owner: string, query: TaskListQuery, ids: readonly string[] | undefined, bytesMax: number) {
@@ -162,7 +163,7 @@ export class TaskStore {
       id,
       task,
       ...encryptInput(dataKey, id, task),
-      contentHash: keyedContentHash(dataKey, task),
+      sharing: sharingOf(dataKey, task),
       groupKey: groupKeyOf(dataKey, task),
     };
     const { owner, idempotencyKey: key } = task;
@@ -243,8 +244,8 @@ export class TaskStore {
   /** Returns the existing task that `task` duplicates by content, unless that task is being cancelled. */
   async findSameTask(task: NewTask): Promise<SubmittedTask | undefined> {
     if (task.fresh) return undefined;
-    const contentHash = keyedContentHash(await this.#keyring.tasks(), task);
-    const [same] = await this.#database.query('looking for a duplicate task', findSame(task.owner, contentHash));
+    const sharing = sharingOf(await this.#keyring.tasks(), task);
+    const [same] = await this.#database.query('looking for a duplicate task', findSame(task.owner, sharing));
     if (!same || same.is_cancelling) return undefined;
     await this.#database.awaitStandby();
     return duplicateOutcome(same).task;
@@ -264,6 +265,16 @@ export class TaskStore {
     if (row?.owner !== owner) return undefined;
     const [task] = await withInputs(this.#keyring, [row], foundTaskOf);
     return task;
+  }
+
+  /** Returns the time of a deadline. Rejects with `invalid_request` unless it is in the future. */
+  resolveDeadline(deadline: Deadline): Promise<Date> {
+    return resolveDeadline(this.#database.runner("reading the database's clock"), deadline);
+  }
+
+  /** See `changeTerms`. */
+  changeTerms(change: TermsChange): Promise<boolean> {
+    return changeTerms(this.#database, change);
   }
 
   /** Records a cancellation request for the leader to process. Returns undefined if the owner has no such task. */
@@ -349,7 +360,7 @@ export async function idsToWake(database: Database, ids: readonly string[]): Pro
 
 /** Inserts the task or returns its existing duplicate. `insert` resolves with false if the task is a duplicate. */
 async function insertOnce(
-  { id, task, contentHash }: EncryptedTask,
+  { id, task, sharing }: EncryptedTask,
   insert: () => Promise<boolean>,
   run: Run,
 ): Promise<InsertOutcome> {
@@ -357,7 +368,7 @@ async function insertOnce(
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const isInserted = await insert();
     if (isInserted) return { task: { id, owner, status: 'pending', circuit_id: circuitId, trees }, created: true };
-    const [same] = await run(findSame(owner, contentHash));
+    const [same] = await run(findSame(owner, sharing));
     if (same?.is_cancelling) throw cancellationPending('task');
     if (same) return duplicateOutcome(same);
   }

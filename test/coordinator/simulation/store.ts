@@ -242,6 +242,7 @@ export class SimulatedStore implements SchedulingStore {
   readonly circuitVersions = async () => this.versions;
   readonly claimCluster = async (clusterId: string) => ({ clusterId, generation: 1, cursor: this.#cursor });
   readonly cancelRequests = async () => [...this.#cancelling.values()];
+  readonly expiries = async () => ({ tasks: [], nextInMs: undefined });
   readonly onCancelRequested = () => () => {};
   // These serve restores, encryption, preloading and waiting reasons, which are not simulated.
   readonly preloadRequests = async () => [];

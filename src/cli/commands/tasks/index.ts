@@ -1,8 +1,8 @@
 /** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
 import type { Argv } from 'yargs';
-import type { EventType, TaskHistory, TaskOrBatch } from '../../../client/index.ts';
+import type { EventType, TaskHistory, TaskOrBatch, TaskTerms } from '../../../client/index.ts';
 import { SUBMISSION_STATUSES } from '../../../common/index.ts';
-import { parentCommand } from '../../framework/command.ts';
+import { type ArgsOf, parentCommand } from '../../framework/command.ts';
 import { argument, PAGE_OPTIONS, stringOption } from '../../framework/options.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
@@ -15,6 +15,20 @@ export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((
 
 const taskArgument = (yargs: Argv<object>) =>
   gatewayFlags(yargs).positional('id', argument('ID of a task or batch, or at least its first 8 characters'));
+
+const termsFlags = (yargs: Argv<object>) =>
+  taskArgument(yargs)
+    .option('priority', { type: 'number', describe: 'New priority, 0 (lowest) to 9 (highest)' })
+    .option('expires-in', { ...stringOption('New deadline, as a duration from now such as 5m'), conflicts: 'deadline' })
+    .option('deadline', { type: 'boolean', describe: '--no-deadline removes the deadline' });
+
+const NOTHING_TO_SET = 'give --priority, --expires-in or --no-deadline';
+
+const termsOf = (argv: ArgsOf<typeof termsFlags>): TaskTerms => ({
+  priority: argv.priority,
+  expires_in: argv['expires-in'],
+  ...(argv.deadline === false && { expires_at: null }),
+});
 
 const ls = gatewayCommand(
   'ls',
@@ -79,12 +93,25 @@ const cancel = gatewayCommand(
   },
 );
 
+const set = gatewayCommand(
+  'set <id>',
+  'Change the priority or deadline of an unfinished task or batch',
+  (yargs) =>
+    termsFlags(yargs)
+      .check((argv) => Object.values(termsOf(argv)).some((value) => value !== undefined) || NOTHING_TO_SET)
+      .example('$0 tasks set 75c72011 --priority 9 --expires-in 5m', 'Prove it first, or give up after five minutes'),
+  async (argv, { client, terminal }) => {
+    const result = await client.setTask(await client.resolveTaskId(argv.id), termsOf(argv));
+    terminal.result(result, [`${result.task_id}  ${result.message}`]);
+  },
+);
+
 const resubmit = gatewayCommand(
   'resubmit <id>',
   'Submit a failed or cancelled task again, as a new task',
-  (yargs) => taskArgument(yargs).example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
-  async ({ id }, { client, terminal }) => {
-    const result = await client.resubmitTask(await client.resolveTaskId(id));
+  (yargs) => termsFlags(yargs).example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
+  async (argv, { client, terminal }) => {
+    const result = await client.resubmitTask(await client.resolveTaskId(argv.id), termsOf(argv));
     terminal.result(result, [`${result.task_id}  ${result.status}${result.created ? '' : ' (already resubmitted)'}`]);
   },
 );
@@ -139,7 +166,7 @@ const watch = gatewayCommand(
 export const tasks = parentCommand(
   'tasks',
   'List, show, export, cancel and watch your tasks',
-  [ls, show, exportTasks, cancel, resubmit, rm, watch],
+  [ls, show, exportTasks, cancel, set, resubmit, rm, watch],
   ['$0 tasks ls', 'List your most recent tasks'],
 );
 
