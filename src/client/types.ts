@@ -48,7 +48,6 @@ import type {
   PathSelector,
   PlannedRegistration,
   ProveBody,
-  TaskTerms,
   Registration,
   RegistrationLimits,
   RevokedWorker,
@@ -66,6 +65,7 @@ import type {
   TaskOrBatch,
   TaskPage,
   TasksQuery,
+  TaskTerms,
   TransitionRequest,
   Tree,
   TreePage,
@@ -925,7 +925,7 @@ export interface TaskClient {
   /**
    * Submits one task, waits for it and returns it with its proof. Rejects with a `TaskError` if the task fails or is
    * cancelled, with `request_timeout` after `timeoutMs`, and with `cancelled` if `signal` aborts. Neither a timeout nor
-   * an abort cancels the task, and a repeated call waits for the same task only if both have the same `idempotencyKey`.
+   * an abort cancels the task, and a repeated call is sure to wait for the same task only with the same `idempotencyKey`.
    * Without `onUpdate`, a proof that is ready within 5 seconds normally takes one request.
    *
    * @example

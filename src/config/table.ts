@@ -111,7 +111,7 @@ export const SETTINGS = {
   'coordinator.poll_interval': setting(
     timer,
     '2s',
-    'Interval at which the leader polls the database for pending tasks and cancellations, in case a notification was lost.',
+    'Interval at which the leader polls the database for deadlines, and for pending tasks and cancellations in case a notification was lost.',
   ),
   'coordinator.heartbeat_timeout': setting(
     duration('100ms', '24h'),

@@ -472,7 +472,7 @@ export class Leader {
         this.scheduler.wake();
         break;
       case 'failed':
-        metrics.add('coordinator_tasks_total', { outcome: 'failed' });
+        metrics.add('coordinator_tasks_total', { outcome: event.code === 'deadline_exceeded' ? 'expired' : 'failed' });
         this.scheduler.ended(event.taskId);
         logger[event.code === 'deadline_exceeded' || this.#faults.isInputFault(event) ? 'info' : 'error'](
           { ...logFieldsIn(replica.state, event.taskId), attempt: event.attempt, code: event.code },
@@ -493,6 +493,7 @@ export class Leader {
         if (this.scheduler.isThrottled) this.scheduler.wake();
         break;
       case 'version_raised':
+        this.#cancellations.wake();
         logger.info(
           { state_version: event.to },
           'raised the format version of the replicated state: all coordinators support the new version',

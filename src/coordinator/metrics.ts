@@ -109,7 +109,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_tasks_total: {
     type: 'counter',
-    help: 'Tasks that reached a terminal state, by outcome (completed, failed or cancelled).',
+    help: 'Tasks that reached a terminal state, by outcome (completed, failed, expired or cancelled).',
     labels: ['outcome'],
   },
   coordinator_retries_total: {

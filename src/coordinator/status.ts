@@ -26,6 +26,7 @@ import type { CircuitBreaker, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } f
 import type { TaskStreams } from './service/index.ts';
 import {
   type CoordinatorState,
+  DEADLINES_VERSION,
   ENDS_MAX,
   identityOf,
   isDrained,
@@ -284,6 +285,7 @@ export class StatusPublisher {
     return {
       leader: nodeId,
       term,
+      ...(this.#options.replica.state.version < DEADLINES_VERSION && { lacks_deadlines: true }),
       steady_ms: now() - this.#steadySinceMs,
       symptoms: this.#options.progress.symptoms(),
       members: peers.map(({ name, role, isLeader, raftAddress, progress, link }) => ({

@@ -52,3 +52,14 @@ scenario("an urgent task waits while it is another owner's turn", async (network
   await network.clock.sleep(5 * SECOND);
   assert.deepEqual([other?.written?.status, urgent?.written], ['in_progress', undefined]);
 });
+
+scenario(
+  'neither an idle worker that is too small nor an owner that has left delays an urgent task',
+  async (network) => {
+    const { submit } = await withBulkWork(network);
+    await network.join({ memoryBytes: KEY_BYTES });
+    await network.finish(submit('bob', 0), 10 * SECOND);
+    await network.clock.sleep(SECOND);
+    await network.finish(submit('alice', 9), SECOND);
+  },
+);

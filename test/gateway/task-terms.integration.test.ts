@@ -171,3 +171,31 @@ describe('the terms of a resubmission', () => {
     assert.deepEqual(await termsOf(await client.resubmitTask(id, { expires_at: LATER })), [3, LATER]);
   });
 });
+
+test("an item's successor has the batch's current terms, and can be changed after the batch's deadline", async () => {
+  const { task_id: id } = await client.submitMerkleBatch({ ...TREE, leaf_indices: [0, 1], expires_in: '1h' });
+  const items = (await ready()).map((task) => task.id) as [string, string];
+  await fixture.finish(items[0], { status: 'failed' });
+  await client.setTask(id, { priority: 7, expires_at: LATER });
+  const { task_id: successor } = await client.resubmitTask(items[0]);
+  const { priority, expires_at } = await client.getTask(successor);
+  assert.deepEqual([priority, expires_at], [7, LATER]);
+  await assert.rejects(client.setTask(successor, { priority: 1 }), { code: 'invalid_request', field: 'id' });
+  await passDeadlines();
+  for (const item of [successor, items[1]]) await fixture.finish(item, EXPIRED);
+  await client.resubmitTask(items[1], { expires_in: '1h' });
+  await client.setTask(id, { priority: 2 });
+  assert.deepEqual(
+    (await ready()).map((task) => task.priority),
+    [2],
+  );
+});
+
+test('deadlines are refused while the leader reports that it cannot enforce them', async (t) => {
+  const { scheduling } = fixture.store;
+  const { clusterId } = await scheduling.claimCluster('cluster');
+  t.after(() => query('DELETE FROM cluster_status'));
+  await scheduling.leaderStatus.publishStatus(clusterId, { term: 1, lacks_deadlines: true, workers: [] } as never);
+  const { status, json } = await submit(fixture.gateway.url, { ...TREE, leaf_index: 1, expires_in: '1h' });
+  assert.deepEqual([status, json.code], [503, 'upgrade_pending']);
+});

@@ -15,8 +15,8 @@ import { HOSTILE_OWNERS, hostileOwner, hostileWorker, loopCircuit } from './chao
 import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
   cancellationWorkload,
-  deadlineWorkload,
   circuitWorkloads,
+  deadlineWorkload,
   operatorWorkload,
   rereadWorkload,
   revocationWorkload,

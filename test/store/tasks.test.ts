@@ -107,7 +107,7 @@ describe('TaskStore', () => {
 
   test('a duplicate submission with a new idempotency key returns a completed task, and that key cannot be used for another request', async () => {
     const plain = await store.tasks.insert(sampleTask('bound'));
-    await project([completed(plain.task.id, 1)]);
+    await project(completed(plain.task.id, 1));
     const keyed = await store.tasks.insert(sampleTask('bound', { idempotencyKey: 'late' }));
     assert.deepEqual([keyed.task.id, keyed.created], [plain.task.id, false]);
     await assert.rejects(store.tasks.insert(sampleTask('unbound', { idempotencyKey: 'late' })), {

@@ -393,10 +393,10 @@ export class JobDirectory {
     return scanResults(path, rows, (row, isProved, code) => this.#track(row, isProved, code));
   }
 
-  /** Updates the failed rows. A cancellation is not the fault of a row, and leaves it covered by the digest of the others. */
+  /** Updates the failed rows. A cancellation or an expiry is not the fault of a row, and leaves it covered by the digest of the others. */
   #track(row: number, isProved: boolean, code: string | undefined): void {
     if (isProved) this.#failedRows.delete(row);
-    else if (code !== CANCELLED) this.#failedRows.add(row);
+    else if (code !== CANCELLED && code !== 'deadline_exceeded') this.#failedRows.add(row);
   }
 
   #withLines(failure: JobFailure): JobFailure {

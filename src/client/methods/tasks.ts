@@ -165,7 +165,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     options: SubmissionCall = {},
   ): Promise<SubmittedTask> {
     const hasKey = needsKey || options.idempotencyKey !== undefined;
-    const headers = hasKey ? idempotencyHeader(options) : undefined;
+    const headers: Record<string, string> = hasKey ? idempotencyHeader(options) : {};
     let waitingKey: string | undefined;
     const sending = transport.send({
       method: 'POST',
@@ -175,9 +175,10 @@ export function createTaskClient(transport: Transport): TaskClient {
       outcomeWaitMs: outcomeWaitOf(options),
       // The task's ID is unknown during the wait, so that attempt needs a key by which an aborted call can find the task.
       beforeWait: () => {
-        const keyed = headers ?? idempotencyHeader(options);
-        if (!transport.signalOf(options)?.aborted) waitingKey = keyed['idempotency-key'];
-        return keyed;
+        // Only the key finds that task again, so the retries keep it.
+        if (headers['idempotency-key'] === undefined) Object.assign(headers, idempotencyHeader(options));
+        if (!transport.signalOf(options)?.aborted) waitingKey = headers['idempotency-key'];
+        return headers;
       },
       recoveryMs: options.recoveryMs,
       hasDeadline: options.hasDeadline,

@@ -142,12 +142,14 @@ function TaskActions(task: TaskOrBatch) {
       </Link>
     );
   }
+  const hasExpired = task.code === 'deadline_exceeded' || Date.parse(task.expires_at ?? '') <= Date.now();
+  const terms = hasExpired ? { expires_at: null } : {};
   return (
     <ActionButton
       isPrimary
-      action={async ({ client, signal }) => submittedPath(await client.resubmitTask(taskId, { signal }))}
+      action={async ({ client, signal }) => submittedPath(await client.resubmitTask(taskId, { ...terms, signal }))}
     >
-      Resubmit
+      {hasExpired ? 'Resubmit without a deadline' : 'Resubmit'}
     </ActionButton>
   );
 }

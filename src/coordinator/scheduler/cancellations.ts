@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { CancelRequest, SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
-import { isLive, logFieldsOf } from '../state/index.ts';
+import { DEADLINES_VERSION, isLive, logFieldsOf } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 
 export interface CancellationsOptions {
@@ -30,8 +30,8 @@ export interface CancellationsOptions {
  * Raft log entries share a disk write.
  */
 const PAGE_ROWS = 64;
-/** Number of expired tasks that a query reads for each owner. They share one log entry. */
-const EXPIRED_ROWS = 256;
+/** Numbers of expired tasks that a query reads for each owner, and in a log entry, whose cancellations must fit in a task stream. */
+const EXPIRED = { pageRows: 256, entryRows: 64 };
 /**
  * The part of the outbox that cancellations may fill. They cost an owner no worker time, so they can arrive in bulk, and
  * other owners' results are written after them.
@@ -105,7 +105,7 @@ export class Cancellations {
           continue;
         }
         after &&= await this.#cancelPage(after, window);
-        await this.#expirePage(window);
+        if (replica.state.version >= DEADLINES_VERSION) await this.#expirePage(window);
         if (after === undefined) return;
       }
     } finally {
@@ -127,10 +127,13 @@ export class Cancellations {
   /** Ends a page of each owner's expired tasks. A task counts as expired until its end is written, so the next pass is soon. */
   async #expirePage(window: Window): Promise<void> {
     const { replica, store, pollIntervalMs } = this.#options;
-    const { tasks: expired, nextInMs = Number.POSITIVE_INFINITY } = await store.expiries(EXPIRED_ROWS);
-    const tasks = expired.filter(({ taskId }) => this.#isOpen(taskId, window));
-    if (tasks.length > 0) await replica.propose({ kind: 'tasks_expired', tasks });
-    for (const { taskId } of tasks) this.#unwritten.push(taskId);
+    const { tasks: expired, nextInMs = Number.POSITIVE_INFINITY } = await store.expiries(EXPIRED.pageRows);
+    for (let at = 0; at < expired.length; at += EXPIRED.entryRows) {
+      const tasks = expired.slice(at, at + EXPIRED.entryRows).filter(({ taskId }) => this.#isOpen(taskId, window));
+      if (tasks.length === 0) continue;
+      await replica.propose({ kind: 'tasks_expired', tasks });
+      for (const { taskId } of tasks) this.#unwritten.push(taskId);
+    }
     clearTimeout(this.#nextDeadline);
     if (nextInMs >= pollIntervalMs) return;
     this.#nextDeadline = setTimeout(() => this.wake(), Math.max(OUTBOX_CHECK_MS, nextInMs));

@@ -19,9 +19,6 @@ import { ReadyMarks } from './ready-scan.ts';
  */
 export const CREDIT_MS_MAX = 10_000;
 
-/** Number of first owners among which `isNext` looks for one that can use a shared worker. */
-const RIVALS_MAX = 16;
-
 /** The scheduler's record of one owner. */
 export interface Account {
   readonly owner: string;
@@ -69,16 +66,11 @@ export class FairQueue {
     return this.#accounts.get(owner)?.isBacklogged === true;
   }
 
-  isDedicated(owner: string): boolean {
-    return this.#accounts.get(owner)?.isDedicated === true;
-  }
-
-  /** Returns whether no other backlogged owner has a better claim on a worker that is shared, or limited to `owners`. */
-  isNext(owner: string, owners: readonly string[] | undefined): boolean {
-    if (owners !== undefined) return !owners.some((other) => other !== owner && this.isBacklogged(other));
+  /** Returns whether an owner's turn on the shared workers comes before that of each rival. */
+  precedes(owner: string, rivals: readonly string[]): boolean {
     const tag = this.#accounts.get(owner)?.tag ?? this.#servedTag;
-    const others = [...this.#turns.lowest(RIVALS_MAX), ...this.#setAside];
-    return !others.some((other) => other.tag < tag && !other.isDedicated);
+    const accounts = rivals.flatMap((rival) => this.#accounts.get(rival) ?? []);
+    return accounts.every((rival) => rival.isDedicated || rival.tag >= tag);
   }
 
   /** The owner whose turn it is. */

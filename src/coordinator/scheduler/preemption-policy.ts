@@ -128,7 +128,7 @@ export function chooseSpareSlot(
     const fits = () => bytesToAdd(viewWith(worker, held), task, 1, isFull) <= viewWith(worker, held).freeBytes;
     if (!worker.isConnected || held.length >= worker.loadMax || !fits()) continue;
     const claims = reservations.filter(({ workerId }) => workerId === worker.id);
-    if (worker.spareFor !== undefined || claims.some(({ owner }) => owner !== task.owner)) continue;
+    if (claims.some(({ owner }) => owner !== task.owner)) continue;
     if (!isFull) return undefined;
     const isCloser =
       best === undefined || keyLocality(task.circuitDigest, worker) > keyLocality(task.circuitDigest, best);

@@ -10,15 +10,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
-import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
+import { type ReadyKey, type ReadyTask, readyFromStart, type SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { type LeaseRef, type LiveTask, liveLease, logFieldsIn } from '../state/index.ts';
+import { assignmentsOf, type LeaseRef, type LiveTask, liveLease, logFieldsIn } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
-import { NO_COST, type SchedulingPolicy, type TaskView } from './policy.ts';
+import { NO_COST, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import {
   chooseChunkTails,
   choosePreemption,
@@ -36,7 +36,7 @@ export interface PreemptorOptions {
   readonly scheduler: Scheduler;
   readonly policy: SchedulingPolicy;
   readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached'>;
-  readonly fleet: Pick<Fleet, 'index' | 'workers' | 'lend' | 'keepLoans'>;
+  readonly fleet: Pick<Fleet, 'workers' | 'lend' | 'keepLoans'>;
   readonly leases: Pick<LeaseTable, 'ageMs'>;
   readonly speeds: Pick<WorkerSpeeds, 'unmeteredMs'>;
   readonly evicted: EvictedTasks;
@@ -49,8 +49,8 @@ export const PREEMPTION_INTERVAL_MS = 500;
 /** Maximum number of owners that one round considers, and of tasks that it considers for each of them. */
 const OWNERS_MAX = 8;
 const TASKS_MAX = 4;
-/** The pause after a search for urgent tasks: a minimum, and a multiple of the time that the search took. */
-const URGENT_PAUSE = { msMin: 50, factor: 4 };
+/** A search for urgent tasks covers this many owners. The pause after it is a multiple of the time that it took. */
+const URGENT = { ownersMax: 32, pauseMsMin: 50, pauseFactor: 4 };
 
 export class Preemptor {
   readonly #options: PreemptorOptions;
@@ -88,43 +88,64 @@ export class Preemptor {
   async #lendToNoticed(): Promise<void> {
     const { now, logger } = this.#options;
     this.#isLending = true;
-    // The loop also visits the owners that are noticed meanwhile.
-    for (const owner of this.#noticed) {
-      this.#noticed.delete(owner);
-      if (this.#hasFreeSlot(owner)) continue;
+    while (this.#noticed.size > 0) {
+      const owners = [...this.#noticed].slice(0, URGENT.ownersMax);
+      for (const owner of owners) this.#noticed.delete(owner);
       const startedMs = now();
-      await this.#lendToUrgent(owner).catch((err) => logger.debug({ err }, 'could not look for urgent tasks'));
-      await sleep(Math.max(URGENT_PAUSE.msMin, URGENT_PAUSE.factor * (now() - startedMs)), undefined, { ref: false });
+      await this.#lendToUrgent(owners).catch((err) => logger.debug({ err }, 'could not look for urgent tasks'));
+      await sleep(Math.max(URGENT.pauseMsMin, URGENT.pauseFactor * (now() - startedMs)), undefined, { ref: false });
     }
     this.#isLending = false;
   }
 
-  #hasFreeSlot(owner: string): boolean {
-    const { fleet, scheduler } = this.#options;
-    return fleet.index.freeSlotsFor({ owner, isDedicated: scheduler.fair.isDedicated(owner) }) > 0;
-  }
-
-  /** Lends a spare slot for an owner's most urgent task. The slot costs the owner a turn, so it must be the owner's turn. */
-  async #lendToUrgent(owner: string): Promise<void> {
-    const { replica, scheduler, policy, fleet, evicted } = this.#options;
+  /** Lends a spare slot for each owner's most urgent task. The slot costs a turn, so no waiting owner may be due first. */
+  async #lendToUrgent(owners: readonly string[]): Promise<void> {
+    const { replica, store, scheduler, policy, fleet, evicted } = this.#options;
+    const levels = this.#urgentLevels(owners);
+    if (levels.length === 0) return;
     const window = evicted.open();
     try {
-      const [next] = await this.#runnable(await scheduler.readFirst(owner, 1, true, 1));
-      if (next === undefined || replica.state.tasks.has(next.row.id) || window.has(next.row.id)) return;
-      const { row, task } = next;
-      const workers = policy
-        .candidates(task, fleet.workers())
-        .filter((view) => scheduler.fair.isNext(owner, view.owners));
-      const reservations = scheduler.reservations.list();
-      const worker = chooseSpareSlot(task, { workers, holdings: this.#holdings(), reservations });
-      if (worker === undefined || !scheduler.hasRoom(owner)) return;
-      scheduler.reservations.addFirst(row, worker.id);
-      fleet.lend(worker.id, owner, row.priority);
-      scheduler.wake();
-      this.#noticed.add(owner);
+      const rows = await scheduler.readFirst(levels, 1, true);
+      const firstRows = owners.flatMap((owner) => rows.find((row) => row.owner === owner) ?? []);
+      const urgent = await this.#runnable(firstRows);
+      if (urgent.length === 0) return;
+      const waiting = (await store.readyOwners()).owners.filter((owner) => scheduler.fair.isBacklogged(owner));
+      const holdings = this.#holdings();
+      const views = fleet.workers();
+      for (const { row, task } of urgent) {
+        const { id, owner, priority } = row;
+        if (replica.state.tasks.has(id) || window.has(id) || !scheduler.hasRoom(owner)) continue;
+        const rivals = waiting.filter((other) => other !== owner);
+        const hasTurn = scheduler.fair.precedes(owner, rivals);
+        const isUnclaimed = ({ owners: limitedTo, spareFor }: WorkerView): boolean =>
+          !waiting.includes(spareFor ?? '') &&
+          (limitedTo ? !rivals.some((rival) => limitedTo.includes(rival)) : hasTurn);
+        const workers = policy.candidates(task, views).filter(isUnclaimed);
+        const worker = chooseSpareSlot(task, { workers, holdings, reservations: scheduler.reservations.list() });
+        if (worker === undefined) continue;
+        scheduler.reservations.addFirst(row, worker.id);
+        fleet.lend(worker.id, owner, priority);
+        scheduler.wake();
+        this.#noticed.add(owner);
+      }
     } finally {
       window.close();
     }
+  }
+
+  /** Returns the heads of the owners' queues for the priorities above their lowest running one. */
+  #urgentLevels(owners: readonly string[]): ReadyKey[] {
+    const { replica, scheduler } = this.#options;
+    const lowest = new Map(owners.map((owner) => [owner, Number.POSITIVE_INFINITY]));
+    for (const workerId of replica.state.leases.keys()) {
+      for (const { epoch, spec } of assignmentsOf(replica.state, workerId)) {
+        const known = lowest.get(spec.owner);
+        if (known !== undefined) lowest.set(spec.owner, Math.min(known, scheduler.priorities.get(epoch) ?? 0));
+      }
+    }
+    return [...lowest].flatMap(([owner, running]) =>
+      readyFromStart(owner).filter(({ priority }) => priority > running),
+    );
   }
 
   async #round(): Promise<void> {
@@ -139,7 +160,7 @@ export class Preemptor {
     fleet.keepLoans(new Set(pastGrace.map(({ workerId }) => workerId)));
     if (slow.length === 0) return this.#waitingSinceMs.clear();
     const { owners, weights } = await store.readyOwners();
-    this.noticeTasks(owners.filter((waiting) => slow.some(({ owner }) => owner === waiting)));
+    this.noticeTasks(owners);
     this.#waitingSinceMs = new Map(owners.map((owner) => [owner, this.#waitingSinceMs.get(owner) ?? now()]));
     const hasRival = (waiting: string) => slow.some(({ owner, ageMs }) => owner !== waiting && ageMs >= GRACE_MS);
     const due = [...this.#waitingSinceMs]
@@ -191,8 +212,9 @@ export class Preemptor {
   /** Reads the first ready tasks of an owner that could run, highest priority first. Unconfirmed faults come last. */
   async #nextTasks(owner: string): Promise<{ row: ReadyTask; task: TaskView }[]> {
     const { scheduler } = this.#options;
-    const others = await scheduler.readFirst(owner, TASKS_MAX, true);
-    const rows = (others.length > 0 ? others : await scheduler.readFirst(owner, TASKS_MAX, false)).slice(0, TASKS_MAX);
+    const levels = readyFromStart(owner);
+    const others = await scheduler.readFirst(levels, TASKS_MAX, true);
+    const rows = (others.length > 0 ? others : await scheduler.readFirst(levels, TASKS_MAX, false)).slice(0, TASKS_MAX);
     return await this.#runnable(rows);
   }
 

@@ -19,13 +19,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import { FairCache, QUICK_PROOF_MS, SharedResource, ZkraftError } from '../../common/index.ts';
-import {
-  type ReadyFilter,
-  type ReadyTask,
-  readyFromStart,
-  type ScheduledVersion,
-  type SchedulingStore,
-} from '../../store/index.ts';
+import type { ReadyFilter, ReadyKey, ReadyTask, ScheduledVersion, SchedulingStore } from '../../store/index.ts';
 import { claimsUnprovable, isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -333,9 +327,8 @@ export class Scheduler {
     this.wake();
   }
 
-  /** Reads the first `rows` ready tasks of each of an owner's priorities from `priorityMin`, except those of blocked circuits. */
-  readFirst(owner: string, rows: number, exceptUnconfirmed: boolean, priorityMin = 0): Promise<readonly ReadyTask[]> {
-    const levels = readyFromStart(owner).filter(({ priority }) => priority >= priorityMin);
+  /** Reads the first `rows` ready tasks of each of the `levels`, except those of blocked circuits. */
+  readFirst(levels: readonly ReadyKey[], rows: number, exceptUnconfirmed: boolean): Promise<readonly ReadyTask[]> {
     return this.#reader.readyTasks(levels, rows, {
       exceptCircuits: this.#blocked.keys(),
       exceptUnconfirmed,

@@ -77,6 +77,7 @@ const SUBMIT_ERRORS: readonly ErrorCode[] = [
   'proof_quota_exceeded',
   'storage_quota_exceeded',
   'cancellation_pending',
+  'upgrade_pending',
   'body_too_large',
   'unsupported_media_type',
   ...ENCRYPTION_ERRORS,

@@ -59,6 +59,8 @@ export type LeaderStage = 'thread' | 'verification' | 'log' | 'database';
 export interface PublishedStatus {
   readonly leader: string;
   readonly term: number;
+  /** Whether a coordinator of an earlier release keeps the leader from ending expired tasks. */
+  readonly lacks_deadlines?: boolean;
   /**
    * Time since the leader last failed to store this status, or the Raft membership last changed, or else since its first
    * status. Just after those events, a missing report or a coordinator without a vote is normal, so the diagnosis waits.

@@ -112,7 +112,7 @@ export interface ClusterRow {
  * whose trigger fires on each insert, such as that of `insertTasks` in src/store/tasks/insert-batcher.ts.
  */
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
-/** Notified by the trigger `tasks_cancel_requested`, without a payload. */
+/** Notified by the triggers `tasks_cancel_requested` and `tasks_deadline_near`, without a payload. */
 const CANCEL_CHANNEL = 'zkraft_task_cancel';
 /**
  * The `application_name` of the connection in which a leader writes task changes. A new leader uses this name to find

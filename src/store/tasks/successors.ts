@@ -25,7 +25,7 @@ import {
   type TaskRow,
   taskRowOf,
 } from './rows.ts';
-import { chainHasNoDeadline, changeTerms, IS_IN_TIME, type Terms } from './terms.ts';
+import { chainHasNoDeadline, changeTerms, isInTime, type Terms } from './terms.ts';
 
 /** The successor has the original's priority and deadline, unless these options give others. */
 export interface ResubmitOptions extends Terms {
@@ -89,6 +89,12 @@ interface InsertOptions
 const STEP_ROWS_MAX = 500;
 const STEP_BYTES_MAX = 4 * 2 ** 20;
 
+/** Returns an expression on `tasks` for a term of its successor. A change of a batch does not reach its finished items. */
+const termOf = (name: 'priority' | 'expires_at'): Sql =>
+  raw(`CASE WHEN batch_id IS NULL OR resubmitted_from IS NOT NULL THEN ${name}
+    ELSE (SELECT batches.${name} FROM batches WHERE batches.id = tasks.batch_id) END`);
+const KEEPS_DEADLINE = isInTime(termOf('expires_at'));
+
 /** The ID of the last task in the line of successors that starts with the task `id`. */
 const latestId = (id: string): Sql => sql`(
 WITH RECURSIVE line AS (
@@ -101,7 +107,7 @@ WITH RECURSIVE line AS (
 SELECT id FROM line ORDER BY depth DESC LIMIT 1)`;
 
 const findLatest = (id: string, owner?: string) => sql<TaskColumns & { storage_bytes: number; is_in_time: boolean }>`
-SELECT ${TASK_COLUMNS}, storage_bytes, ${IS_IN_TIME} AS is_in_time FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
+SELECT ${TASK_COLUMNS}, storage_bytes, ${KEEPS_DEADLINE} AS is_in_time FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
 
 /** Finds a task's successor or, with `mayJoin`, an identical task that other requests can share. */
 const findDuplicate = (id: Sql, mayJoin: boolean) => sql<TaskColumns>`
@@ -125,7 +131,7 @@ const INPUT_COLUMNS = sql<
   InputColumns & Pick<TaskColumns, 'payload'>
 >`id, ${inheritedColumn('payload')}, ${INPUT_COLUMN}`;
 const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, ${HEX_DIGEST_COLUMN}, input_bytes,
-  ${IS_IN_TIME} AS is_in_time, ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
+  ${KEEPS_DEADLINE} AS is_in_time, ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
 interface CandidateColumns extends Pick<TaskColumns, 'id' | 'owner' | 'batch_id' | 'circuit_digest'> {
   input_bytes: number;
   is_in_time: boolean;
@@ -149,7 +155,7 @@ type ScanFilter = { failedSince: Date; createdUntil: Date; owner: string | undef
  */
 const scanFailed = (after: ScanPosition, filter: ScanFilter) => sql<ScanColumns>`
 SELECT id, created_at, completed_at >= ${filter.failedSince} AND owner = coalesce(${filter.owner}, owner)
-  AND failures #>> '{recent,-1,fault}' IS DISTINCT FROM 'input' AND cancel_requested_at IS NULL AND ${IS_IN_TIME}
+  AND failures #>> '{recent,-1,fault}' IS DISTINCT FROM 'input' AND cancel_requested_at IS NULL AND ${KEEPS_DEADLINE}
   AND (SELECT cancel_requested_at FROM batches WHERE id = tasks.batch_id) IS NULL AS is_selected
 FROM (
   SELECT * FROM tasks
@@ -180,8 +186,8 @@ WITH given AS (
                      traceparent, expires_at, proof_hash)
   SELECT new_id, owner, content_hash, fresh OR ${isUnshared}, circuit_id, circuit_digest,
          ${inherited('payload')}, ${inherited('group_key')}, ${inherited('trees')},
-         coalesce(${priority}, priority), ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
-         ${options.traceparent}::text, ${expiresAt === undefined ? sql`expires_at` : sql`${expiresAt}::timestamptz`},
+         coalesce(${priority}, ${termOf('priority')}), ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
+         ${options.traceparent}::text, ${expiresAt === undefined ? termOf('expires_at') : sql`${expiresAt}::timestamptz`},
          coalesce(proof_hash, CASE WHEN ${isUnshared} AND NOT fresh THEN content_hash END)
   FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
   WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}

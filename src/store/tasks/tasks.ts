@@ -2,9 +2,8 @@
  * Task queries for the gateway: deduplicated inserts, lookups and waiting for results.
  *
  * One atomic statement inserts the task, its input and an audit row, and concurrent submissions are combined into the
- * same statement (insert-batcher.ts). An identical request from the same owner returns the existing task, unless that
- * task failed or was cancelled, or either request sets `fresh`. A request with an idempotency key uses its own
- * transaction (idempotency-keys.ts).
+ * same statement (insert-batcher.ts). An identical request from the same owner can return an existing task
+ * (duplicates.ts). A request with an idempotency key uses its own transaction (idempotency-keys.ts).
  */
 
 import { randomUUID } from 'node:crypto';

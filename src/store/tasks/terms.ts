@@ -38,17 +38,25 @@ export interface Expiries {
 }
 
 const IS_UNFINISHED = sql`status IN ('pending', 'assigned', 'in_progress')`;
-export const IS_IN_TIME = sql`(expires_at IS NULL OR expires_at > clock_timestamp())`;
+export const isInTime = (deadline: Sql): Sql => sql`(${deadline} <= clock_timestamp()) IS NOT TRUE`;
+export const IS_IN_TIME = isInTime(sql`expires_at`);
 /** Times beyond this one have no RFC 3339 form. */
 const TIME_MS_MAX = Date.UTC(10_000, 0) - 1;
 /** The delay and the number of attempts to change items that another transaction has locked. */
 const LOCKED = { delayMs: 5, retriesMax: 100 };
 /** Limits the expired tasks of all owners together. */
-const EXPIRED_ROWS_MAX = 1_024;
+const EXPIRED_ROWS_MAX = 512;
 
-/** Returns the time of a deadline. Throws `invalid_request` unless it is in the future. */
+/** Returns the time of a deadline. Throws `invalid_request` unless it is in the future, and `upgrade_pending` if no leader could enforce it. */
 export async function resolveDeadline(run: Run, deadline: Deadline): Promise<Date> {
-  const { now } = onlyRow(await run(sql<{ now: Date }>`SELECT now()::timestamptz(3)`));
+  const read = sql<{ now: Date; is_refused: boolean }>`
+    SELECT now()::timestamptz(3), EXISTS (SELECT FROM cluster_status WHERE status ->> 'lacks_deadlines' = 'true') AS is_refused`;
+  const { now, is_refused: isRefused } = onlyRow(await run(read));
+  if (isRefused) {
+    throw new ZkraftError('upgrade_pending', 'tasks cannot have deadlines until every coordinator runs this release', {
+      remedy: 'omit the deadline, or have the operator upgrade or remove the remaining coordinators',
+    });
+  }
   const field = 'at' in deadline ? 'expires_at' : 'expires_in';
   const atMs = 'at' in deadline ? deadline.at.getTime() : now.getTime() + deadline.inMs;
   if (atMs > now.getTime() && atMs <= TIME_MS_MAX) return new Date(atMs);
@@ -101,15 +109,18 @@ export async function changeTerms(database: Database, change: TermsChange): Prom
   const deadline = expiresAt === undefined ? sql`expires_at` : sql`${param(expiresAt)}::timestamptz`;
   const assignments = sql`priority = ${priority}, expires_at = ${deadline}`;
   const differs = sql`(priority, expires_at) IS DISTINCT FROM (${priority}, ${deadline})`;
+  const isChangeable = sql`${IS_UNFINISHED} AND ${IS_IN_TIME}`;
+  // A successor can have a later deadline than its batch. OFFSET 0 makes the planner read the items by their batch.
+  const items = sql`SELECT status, expires_at FROM tasks WHERE batch_id = batches.id OFFSET 0`;
   // The requests that have joined the task agreed on its deadline, and later ones would expect that.
   const update = (table: string, isOpen: Sql) => sql`
     UPDATE ${raw(table)} SET ${assignments} ${expiresAt === undefined ? sql`` : sql`, ${UNSHARE}`}
-    WHERE id = ${id} AND owner = ${owner} AND ${isOpen} AND ${IS_IN_TIME} ${onlyRaises ? sql`AND ${differs}` : sql``}
+    WHERE id = ${id} AND owner = ${owner} AND ${isOpen} ${onlyRaises ? sql`AND ${differs}` : sql``}
     RETURNING id`;
   const detail = sql`${JSON.stringify({ priority: change.priority, expires_at: expiresAt })}::jsonb`;
   const [changed] = await run(sql<{ is_batch: boolean }>`
-    WITH task AS (${update('tasks', sql`batch_id IS NULL AND ${IS_UNFINISHED}`)}),
-      batch AS (${update('batches', sql`status = 'open'`)}),
+    WITH task AS (${update('tasks', sql`batch_id IS NULL AND ${isChangeable}`)}),
+      batch AS (${update('batches', sql`EXISTS (SELECT FROM (${items}) AS items WHERE ${isChangeable})`)}),
       changed AS (SELECT id, false AS is_batch FROM task UNION ALL SELECT id, true FROM batch),
       audited AS (${auditChanged(sql`changed`, { actor: by, requestId, keyId }, 'task.change', detail)})
     SELECT is_batch FROM changed`);
@@ -125,7 +136,7 @@ const IS_EXPIRING = sql`expires_at IS NOT NULL AND ${IS_UNFINISHED}`;
 type ExpiryColumns = { id: string | null; attempt: number; request_id: string; traceparent: string | null };
 
 /**
- * Reads up to `limit` expired tasks of each owner, earliest first. The lock omits a task whose deadline is being changed.
+ * Reads up to `limit` expired tasks of each owner, earliest first, and the owners in random order. The lock omits a task whose deadline is being changed.
  * The recursion finds the earliest deadline of each owner.
  */
 export async function readExpiries(run: Run, limit: number): Promise<Expiries> {
@@ -139,11 +150,11 @@ export async function readExpiries(run: Run, limit: number): Promise<Expiries> {
     )
     SELECT expired.*, (SELECT date_part('epoch', min(due) - now()) * 1000 FROM earliest) AS next_in_ms
     FROM (SELECT) AS always LEFT JOIN (
-      SELECT found.* FROM earliest, LATERAL (
+      SELECT found.* FROM (SELECT name FROM earliest WHERE due <= now() ORDER BY random()) AS owners, LATERAL (
         SELECT id, attempt, ${inheritedColumn('request_id')}, traceparent FROM tasks
         WHERE ${IS_EXPIRING} AND owner COLLATE "C" = ANY(ARRAY[name]) AND expires_at <= now()
         ORDER BY owner COLLATE "C", expires_at LIMIT ${limit} FOR SHARE SKIP LOCKED) AS found
-      WHERE due <= now() LIMIT ${raw(EXPIRED_ROWS_MAX)}) AS expired ON true`);
+      LIMIT ${raw(EXPIRED_ROWS_MAX)}) AS expired ON true`);
   const tasks = rows.flatMap(({ id, attempt, request_id: requestId, ...row }) =>
     id === null ? [] : [{ taskId: id, requestId, attempt, ...traceOf(row) }],
   );

@@ -10,6 +10,10 @@ ALTER TABLE batches ADD expires_at timestamptz(3), ADD proof_hash bytea;
 CREATE INDEX tasks_expiring_idx ON tasks (owner COLLATE "C", expires_at)
   WHERE expires_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
 
+-- The leader learns of a later deadline when it polls.
+CREATE TRIGGER tasks_deadline_near AFTER INSERT OR UPDATE OF expires_at ON tasks FOR EACH ROW
+  WHEN (NEW.expires_at < now() + interval '10 s') EXECUTE FUNCTION zkraft_notify_cancel();
+
 -- step: indexing finished proofs
 UPDATE tasks SET fresh = true, proof_hash = content_hash
 WHERE status IN ('pending', 'assigned', 'in_progress') AND NOT fresh AND id IN (SELECT task_id FROM idempotency_keys);
