@@ -502,8 +502,6 @@ export const taskSummary = Type.Object(
   { title: 'TaskSummary', description: 'an entry of a task list, which omits the proof' },
 );
 
-export type TaskSummaryJson = Static<typeof taskSummary>;
-
 const listedTask = Type.Object(
   {
     ...taskSummary.properties,

@@ -77,7 +77,7 @@ export type { ListQuery } from './tasks/search.ts';
 export type { Metadata, NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
 export type { RequeueSelection } from './tasks/successors.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
-export { chainHasNoDeadline, type Deadline, type ExpiredTask, type Expiries } from './tasks/terms.ts';
+export { chainHasNoDeadline, type Deadline, type Expiries } from './tasks/terms.ts';
 export type { TracedTask } from './tasks/traced.ts';
 export type { BlockingSession } from './tasks/trial-submission.ts';
 export { capacityKey } from './tasks/waiting-reasons.ts';
