@@ -14,12 +14,12 @@ const deadlineFields = {
   expires_at: Type.Optional(
     deadline('an RFC 3339 time at which each unfinished task or item fails with deadline_exceeded; by default, none'),
   ),
-  expires_in: Type.Optional(duration("in place of expires_at, a duration such as 30s from now on the network's clock")),
+  expires_in: Type.Optional(duration('a duration with a unit, such as 30s, from now to the deadline')),
 };
 
 export const termsBody = Type.Object(
   {
-    priority: priority('an integer from 0 to 9, the new priority'),
+    priority: priority('an integer from 0 (lowest) to 9'),
     ...deadlineFields,
     expires_at: Type.Optional(nullable(deadline('an RFC 3339 time'), 'the new deadline, or null for none')),
   },

@@ -21,14 +21,17 @@ const EMPTY_ENDINGS = [['\r\n'], ['Content-Length: 0\r\n\r\n'], [`${CHUNKED}0\r\
 
 /** The optional fields that accept null. A new one belongs here only if omitting it drops no check, limit or binding. */
 const SUBMISSION = ['priority', 'fresh', 'metadata'];
+const DEADLINE = ['expires_at', 'expires_in'];
 const SELECTION = ['leaf_index', 'leaf', 'row', 'key'];
 const CHANGE = ['cursor', 'allow_duplicates', 'restore_members', 'reuse_positions'];
 const REGISTRATION = ['wasm', 'signal_declarations', 'public_inputs', 'sample_input', 'sample_witness', 'timeout'];
 const WEBHOOK = ['headers', 'allow_plaintext', 'event_types', 'description', 'enabled', 'secret'];
 const HARMLESS: Readonly<Record<string, readonly string[]>> = {
-  'POST /tasks/merkle': ['leaves', 'tree_id', 'path', 'leaf_indices', 'items', ...SELECTION, ...SUBMISSION],
-  'POST /tasks/prove': ['input', 'inputs', 'witness', 'paths', 'pad_to', ...SELECTION, ...SUBMISSION],
+  'POST /tasks/merkle': ['leaves', 'tree_id', 'path', 'leaf_indices', 'items', ...SELECTION, ...SUBMISSION, ...DEADLINE],
+  'POST /tasks/prove': ['input', 'inputs', 'witness', 'paths', 'pad_to', ...SELECTION, ...SUBMISSION, ...DEADLINE],
   'POST /tasks/transition': SUBMISSION,
+  'POST /tasks/{id}/resubmit': ['priority', ...DEADLINE],
+  'PATCH /tasks/{id}': ['priority', ...DEADLINE],
   'POST /trees': ['name', 'kind', 'depth', 'zero_value', 'public_leaves', 'prove_transitions', 'circuit_versions'],
   'POST /trees/{id}/leaves': ['leaves', 'rows', ...CHANGE],
   'PATCH /trees/{id}/leaves': ['updates', 'remove', 'leaf', 'row', 'report_replaced', ...CHANGE],

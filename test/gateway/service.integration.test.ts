@@ -413,6 +413,7 @@ const ROUTES = [
   'get /openapi.json',
   'get /ready',
   'patch /api/v1/owners/{name}',
+  'patch /api/v1/tasks/{id}',
   'patch /api/v1/trees/{id}',
   'patch /api/v1/trees/{id}/entries',
   'patch /api/v1/trees/{id}/leaves',

@@ -124,8 +124,8 @@ describe('storage quota', () => {
     const statuses = [(await send({ fresh: false }, key)).status];
     for (let i = 0; i < 3; i++)
       statuses.push((await send({ fresh: false })).status, (await send({ leaf_index: 1 }, key)).status);
-    statuses.push((await send()).status, (await send()).status);
-    assert.deepEqual(statuses, [202, 200, 409, 200, 409, 200, 409, 202, 202]);
+    statuses.push((await send({ fresh: false }, key)).status, (await send()).status);
+    assert.deepEqual(statuses, [202, 202, 409, 200, 409, 200, 409, 200, 202]);
     const { status, json, headers } = await send();
     assert.deepEqual([status, json.code], [429, 'proof_quota_exceeded']);
     const sinceMidnight = (Date.now() / 1_000 + Number(headers.get('retry-after'))) % 86_400;

@@ -90,6 +90,15 @@ describe('transition chains', () => {
   }
   const createTree = async (options: NewTree = { public_leaves: true }) =>
     (await client.createTree({ depth: DEPTH, ...options })).tree_id;
+  /** Submits the chain from version 1 to 2 without an idempotency key, so that it can join an unfinished one. */
+  const join = async (treeId: string, url = gateway.url, apiKey = 'alice'): Promise<string> => {
+    const response = await fetch(`${url}/api/v1/tasks/transition`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', authorization: `Bearer ${apiKey}` },
+      body: JSON.stringify({ tree_id: treeId, from_version: 1, to_version: 2 }),
+    });
+    return ((await response.json()) as { task_id: string }).task_id;
+  };
   const prove = (treeId: string, fromVersion: number, toVersion: number, circuitVersion?: string) =>
     client.submitTransition({
       tree_id: treeId,
@@ -265,7 +274,7 @@ describe('transition chains', () => {
     const ids = changes.map((tree) => tree.transition_task_id);
     const { versions } = await client.treeVersions(treeId);
     assert.deepEqual(versions.map((version) => version.transition_task_id).reverse(), [undefined, ...ids]);
-    assert.equal((await prove(treeId, 1, 2)).task_id, ids[1]);
+    assert.equal(await join(treeId), ids[1]);
 
     await finish(ids[0]);
     await finish(ids[1], [0]);
@@ -305,7 +314,7 @@ describe('transition chains', () => {
     await client.appendLeaves(treeId, [7n, 7n, 8n, 7n], { allow_duplicates: true });
     const { transition_task_id: taskId } = await client.removeMembers(treeId, [{ leaf: 7n }]);
     assert.equal((await client.getTask<Batch>(taskId as string)).counts?.pending, 2);
-    assert.equal((await prove(treeId, 1, 2)).task_id, taskId);
+    assert.equal(await join(treeId), taskId);
   });
 
   test('a chain skips changes of the cursor, and continues after a rollback but cannot span it', async () => {
@@ -453,7 +462,7 @@ describe('transition chains', () => {
     for (const leaf of [1n, 2n, 3n]) await dave.appendLeaves(treeId, [leaf]);
     const submit = (toVersion: number) =>
       dave.submitTransition({ tree_id: treeId, from_version: 1, to_version: toVersion });
-    const { task_id: taskId } = await submit(2);
+    const taskId = await join(treeId, limited.url, 'dave');
     const read = t.mock.fn(() => Promise.reject(new Error('the planner read a page')));
     const history = store.trees.history.bind(store.trees);
     t.mock.method(store.trees, 'history', async (...args: Parameters<typeof history>) => ({
@@ -461,7 +470,7 @@ describe('transition chains', () => {
       read,
     }));
     await assert.rejects(submit(3), { code: 'backlog_full' });
-    assert.deepEqual([(await submit(2)).task_id, read.mock.callCount()], [taskId, 0]);
+    assert.deepEqual([await join(treeId, limited.url, 'dave'), read.mock.callCount()], [taskId, 0]);
   });
 
   test('planning stops when the client disconnects', async (t) => {

@@ -228,13 +228,11 @@ describe('task cancellation, resubmission and history', () => {
     assert.equal(await store.tasks.countPendingOf('nobody'), 0);
   });
 
-  test('a submission identical to a task that is being cancelled is rejected, and the idempotency key of that submission can be used later', async () => {
+  test('a submission identical to a task that is being cancelled is rejected, unless it has an idempotency key', async () => {
     const first = await insert('regret');
     await store.tasks.requestCancel('alice', first, 'r');
     const pending = { code: 'cancellation_pending', retryable: true };
     await assert.rejects(store.tasks.insert(sampleTask('regret')), pending);
-    await assert.rejects(store.tasks.insert(sampleTask('regret', { idempotencyKey: 'new key' })), pending);
-    await project({ ...failed(first, 1), status: 'cancelled' });
     const second = await store.tasks.insert(sampleTask('regret', { idempotencyKey: 'new key' }));
     assert.deepEqual([second.created, second.task.status], [true, 'pending']);
   });
@@ -247,13 +245,12 @@ describe('task cancellation, resubmission and history', () => {
     assert.deepEqual([again.created, again.task.id, again.task.status], [false, id, 'completed']);
   });
 
-  test('findSameTask finds a task by content hash, unless the request is fresh or the task is being cancelled', async () => {
-    const keyed = sampleTask('same', { idempotencyKey: 'same key' });
-    assert.equal(await store.tasks.findSameTask(keyed), undefined);
-    const { task } = await store.tasks.insert(keyed);
-    for (const requested of [keyed, sampleTask('same')])
-      assert.equal((await store.tasks.findSameTask(requested))?.id, task.id);
-    assert.equal(await store.tasks.findSameTask(sampleTask('same', { fresh: true })), undefined);
+  test('findSameTask finds a task by content hash, unless the request is fresh or keyed, or the task is being cancelled', async () => {
+    assert.equal(await store.tasks.findSameTask(sampleTask('same')), undefined);
+    const { task } = await store.tasks.insert(sampleTask('same'));
+    assert.equal((await store.tasks.findSameTask(sampleTask('same')))?.id, task.id);
+    for (const options of [{ fresh: true }, { idempotencyKey: 'same key' }])
+      assert.equal(await store.tasks.findSameTask(sampleTask('same', options)), undefined);
     await store.tasks.requestCancel('alice', task.id, 'r');
     assert.equal(await store.tasks.findSameTask(sampleTask('same')), undefined);
   });

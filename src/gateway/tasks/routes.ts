@@ -527,7 +527,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         description:
           'The new task has the same statement, circuit version and metadata, even if its stored tree has changed. It keeps the priority and the deadline unless the body ' +
           'gives others, which it must for a deadline that has passed. It gives the ID of the original task in ' +
-          'resubmitted_from. Repeating the request returns the same new task with status 200, or resubmits that task if it has also failed or been cancelled. A task can be resubmitted only until ' +
+          'resubmitted_from. Repeating the request returns the same new task with status 200 and its deadline unchanged, or resubmits that task if it has also failed or been cancelled. A task can be resubmitted only until ' +
           'its private input is erased (server.task_input_retention). A resubmitted item of a batch or chain replaces the original in the ' +
           'results of the batch, and the batch is unfinished until the new task finishes. ' +
           'A task that was submitted with paths also needs the leaves scope.',

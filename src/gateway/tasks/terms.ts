@@ -60,8 +60,10 @@ export function addTermsRoute(api: HttpServer, deps: StatusDependencies): void {
       const { owner, keyId, body } = request;
       const { tasks, batches } = deps;
       const id = request.params.id.toLowerCase();
-      if (Object.keys(body).length === 0)
-        throw new ZkraftError('invalid_request', 'send priority, expires_at or expires_in', { field: 'priority' });
+      if (Object.keys(body).length === 0) {
+        const remedy = 'send a priority, a deadline, or "expires_at": null for no deadline';
+        throw new ZkraftError('invalid_request', 'the request changes nothing', { field: 'priority', remedy });
+      }
       const find = async () => (await tasks.find(owner, id)) ?? (await batches.findBatch(owner, id));
       const row = await find();
       if (row === undefined) throw taskNotFound();

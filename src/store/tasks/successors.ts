@@ -5,7 +5,7 @@
  * an item takes the item's position and reopens its batch. See "Successors" in docs/design/store.md.
  */
 import { randomUUID } from 'node:crypto';
-import { isUuid, ZkraftError } from '../../common/index.ts';
+import { ERROR_TABLE, isUuid, ZkraftError } from '../../common/index.ts';
 import { unnest } from '../arrays.ts';
 import { readinessError } from '../circuits/versions.ts';
 import type { Database } from '../database.ts';
@@ -429,6 +429,7 @@ const notFailed = (problem: string): ZkraftError =>
 const deadlinePassed = (): ZkraftError =>
   new ZkraftError('deadline_required', "the task's deadline has passed, so a new task cannot keep it", {
     field: 'expires_at',
+    remedy: ERROR_TABLE.deadline_required.remedy,
   });
 
 const inputLost = (code: 'task_input_erased' | 'data_corrupt', problem: string): ZkraftError =>

@@ -64,7 +64,7 @@ export async function resolveDeadline(run: Run, deadline: Deadline): Promise<Dat
     atMs > TIME_MS_MAX ? 'is after the year 9999' : `has passed: the network's time is ${now.toISOString()}`;
   throw new ZkraftError('invalid_request', `the deadline ${problem}`, {
     field,
-    remedy: 'send a deadline in the future, such as "expires_in": "5m", or none',
+    remedy: 'give a deadline in the future, or none',
   });
 }
 

@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch, TaskTerms } from '../../../client/index.ts';
 import { SUBMISSION_STATUSES } from '../../../common/index.ts';
 import { type ArgsOf, parentCommand } from '../../framework/command.ts';
-import { argument, PAGE_OPTIONS, stringOption } from '../../framework/options.ts';
+import { argument, PAGE_OPTIONS, stringOption, usageError } from '../../framework/options.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { metadataText, taskFacts } from '../../shared/network/task-view.ts';
@@ -21,8 +21,6 @@ const termsFlags = (yargs: Argv<object>) =>
     .option('priority', { type: 'number', describe: 'New priority, 0 (lowest) to 9 (highest)' })
     .option('expires-in', { ...stringOption('New deadline, as a duration from now such as 5m'), conflicts: 'deadline' })
     .option('deadline', { type: 'boolean', describe: '--no-deadline removes the deadline' });
-
-const NOTHING_TO_SET = 'give --priority, --expires-in or --no-deadline';
 
 const termsOf = (argv: ArgsOf<typeof termsFlags>): TaskTerms => ({
   priority: argv.priority,
@@ -98,10 +96,12 @@ const set = gatewayCommand(
   'Change the priority or deadline of an unfinished task or batch',
   (yargs) =>
     termsFlags(yargs)
-      .check((argv) => Object.values(termsOf(argv)).some((value) => value !== undefined) || NOTHING_TO_SET)
       .example('$0 tasks set 75c72011 --priority 9 --expires-in 5m', 'Prove it first, or give up after five minutes'),
   async (argv, { client, terminal }) => {
-    const result = await client.setTask(await client.resolveTaskId(argv.id), termsOf(argv));
+    const terms = termsOf(argv);
+    if (Object.values(terms).every((value) => value === undefined))
+      throw usageError('give --priority, --expires-in or --no-deadline');
+    const result = await client.setTask(await client.resolveTaskId(argv.id), terms);
     terminal.result(result, [`${result.task_id}  ${result.message}`]);
   },
 );
@@ -112,7 +112,10 @@ const resubmit = gatewayCommand(
   (yargs) => termsFlags(yargs).example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
   async (argv, { client, terminal }) => {
     const result = await client.resubmitTask(await client.resolveTaskId(argv.id), termsOf(argv));
-    terminal.result(result, [`${result.task_id}  ${result.status}${result.created ? '' : ' (already resubmitted)'}`]);
+    const hasDeadlineFlag = argv['expires-in'] !== undefined || argv.deadline === false;
+    const kept = hasDeadlineFlag ? ', so it keeps its deadline; change that with zkraft tasks set' : '';
+    const note = result.created ? '' : ` (already resubmitted${kept})`;
+    terminal.result(result, [`${result.task_id}  ${result.status}${note}`]);
   },
 );
 
