@@ -1270,7 +1270,7 @@ export interface ProveBody {
   metadata?: Metadata;
   /** An RFC 3339 time at which each unfinished task or item fails with deadline_exceeded; by default, none. */
   expires_at?: string;
-  /** In place of expires_at, a duration such as 30s from now on the network's clock. */
+  /** A duration with a unit, such as 30s, from now to the deadline. */
   expires_in?: string;
 }
 
@@ -1309,11 +1309,11 @@ export interface PathSelector {
 }
 
 export interface TaskTerms {
-  /** An integer from 0 to 9, the new priority. */
+  /** An integer from 0 (lowest) to 9. */
   priority?: number;
   /** The new deadline, or null for none. */
   expires_at?: null | string;
-  /** In place of expires_at, a duration such as 30s from now on the network's clock. */
+  /** A duration with a unit, such as 30s, from now to the deadline. */
   expires_in?: string;
 }
 
@@ -2979,7 +2979,7 @@ export interface MerkleBody {
   metadata?: Metadata;
   /** An RFC 3339 time at which each unfinished task or item fails with deadline_exceeded; by default, none. */
   expires_at?: string;
-  /** In place of expires_at, a duration such as 30s from now on the network's clock. */
+  /** A duration with a unit, such as 30s, from now to the deadline. */
   expires_in?: string;
 }
 

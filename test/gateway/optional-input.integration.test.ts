@@ -27,7 +27,16 @@ const CHANGE = ['cursor', 'allow_duplicates', 'restore_members', 'reuse_position
 const REGISTRATION = ['wasm', 'signal_declarations', 'public_inputs', 'sample_input', 'sample_witness', 'timeout'];
 const WEBHOOK = ['headers', 'allow_plaintext', 'event_types', 'description', 'enabled', 'secret'];
 const HARMLESS: Readonly<Record<string, readonly string[]>> = {
-  'POST /tasks/merkle': ['leaves', 'tree_id', 'path', 'leaf_indices', 'items', ...SELECTION, ...SUBMISSION, ...DEADLINE],
+  'POST /tasks/merkle': [
+    'leaves',
+    'tree_id',
+    'path',
+    'leaf_indices',
+    'items',
+    ...SELECTION,
+    ...SUBMISSION,
+    ...DEADLINE,
+  ],
   'POST /tasks/prove': ['input', 'inputs', 'witness', 'paths', 'pad_to', ...SELECTION, ...SUBMISSION, ...DEADLINE],
   'POST /tasks/transition': SUBMISSION,
   'POST /tasks/{id}/resubmit': ['priority', ...DEADLINE],

@@ -95,8 +95,10 @@ const set = gatewayCommand(
   'set <id>',
   'Change the priority or deadline of an unfinished task or batch',
   (yargs) =>
-    termsFlags(yargs)
-      .example('$0 tasks set 75c72011 --priority 9 --expires-in 5m', 'Prove it first, or give up after five minutes'),
+    termsFlags(yargs).example(
+      '$0 tasks set 75c72011 --priority 9 --expires-in 5m',
+      'Prove it first, or give up after five minutes',
+    ),
   async (argv, { client, terminal }) => {
     const terms = termsOf(argv);
     if (Object.values(terms).every((value) => value === undefined))
