@@ -471,15 +471,17 @@ export class Leader {
         }
         this.scheduler.wake();
         break;
-      case 'failed':
-        metrics.add('coordinator_tasks_total', { outcome: event.code === 'deadline_exceeded' ? 'expired' : 'failed' });
+      case 'failed': {
+        const isExpired = event.code === 'deadline_exceeded';
+        metrics.add('coordinator_tasks_total', isExpired ? { outcome: 'expired' } : { outcome: 'failed' });
         this.scheduler.ended(event.taskId);
-        logger[event.code === 'deadline_exceeded' || this.#faults.isInputFault(event) ? 'info' : 'error'](
+        logger[isExpired || this.#faults.isInputFault(event) ? 'info' : 'error'](
           { ...logFieldsIn(replica.state, event.taskId), attempt: event.attempt, code: event.code },
           'task failed',
         );
         this.#faults.checkForCrashes(event.taskId);
         break;
+      }
       case 'cancelled':
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
         logger.info(logFieldsIn(replica.state, event.taskId), 'task cancelled');

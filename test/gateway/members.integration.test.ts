@@ -16,7 +16,7 @@ import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { execute, startTestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { scaled } from '../support/scale.ts';
-import { gatewayOn, memoryArtifacts } from './support.ts';
+import { gatewayOn, memoryArtifacts, submit } from './support.ts';
 
 const artifacts = memoryArtifacts([10]);
 const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-10')) as CircuitVersion;
@@ -294,12 +294,14 @@ test('without the leaves scope, no response has the leaf index of a task', async
 
 test("without the leaves scope, submitting the right index does not find another key's task", async () => {
   const tree_id = await treeOf([0, 1, 2].map(leafOf));
-  const clients = [client, await clientWith(['submit']), await clientWith(['submit'])];
-  for (const isFirst of [true, false]) {
-    for (const via of clients) {
-      const single = await via.submitMerkleTask({ tree_id, leaf_index: 2 });
-      const batch = await via.submitMerkleBatch({ tree_id, leaf_indices: [1, 2] });
-      assert.deepEqual([single.created, batch.created], [isFirst, isFirst]);
+  const scopes: Scope[][] = [['submit', 'leaves'], ['submit'], ['submit']];
+  const keys = await Promise.all(scopes.map((each) => createApiKey(store, OWNER, each)));
+  for (const status of [202, 200]) {
+    for (const key of keys) {
+      for (const selection of [{ leaf_index: 2 }, { leaf_indices: [1, 2] }]) {
+        const response = await submit(gateway.url, { tree_id, ...selection }, { authorization: `Bearer ${key}` });
+        assert.equal(response.status, status);
+      }
     }
   }
 });

@@ -76,7 +76,8 @@ test('metadata is part of deduplication and of idempotency, whatever the order o
     assert.deepEqual(await send({}), [200, plain]);
     const [status, first] = await send({ a: '1', b: '2' }, { 'idempotency-key': key });
     assert.equal(status, 202);
-    assert.deepEqual(await send({ b: '2', a: '1' }), [200, first]);
+    const [, unkeyed] = await send({ a: '1', b: '2' });
+    assert.deepEqual(await send({ b: '2', a: '1' }), [200, unkeyed]);
     assert.deepEqual(await send({ b: '2', a: '1' }, { 'idempotency-key': key }), [200, first]);
     for (const other of [{ a: '2', b: '1' }, undefined])
       assert.deepEqual(await send(other, { 'idempotency-key': key }), [409, 'idempotency_conflict']);

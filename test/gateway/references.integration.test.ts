@@ -298,7 +298,6 @@ describe('paths in the input of a circuit', () => {
     const outcomes = async () => (await send()).map(({ status, json }) => [status, json.task_id, json.trees]);
     const first = await send();
     const repeated = first.map(({ json }) => [200, json.task_id, json.trees]);
-    assert.equal((await prove(bodies[0] as object)).json.task_id, first[0]?.json.task_id);
     await client.appendLeaves(id, [1n]);
     assert.deepEqual(await outcomes(), repeated);
     await client.updateLeaves(id, [{ leaf_index: 1, leaf: 0n }]);

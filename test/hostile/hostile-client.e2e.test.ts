@@ -25,6 +25,7 @@ const LIMIT_BYTES = 256 * 1024;
 let gateway: GatewayFixture;
 let alice: string;
 let mallory: string;
+const ALICES_KEY = 'Idempotency-Key: alices-key';
 /** ID of a task that belongs to Alice. The attacker, Mallory, knows this ID. */
 let task: string;
 
@@ -45,7 +46,7 @@ before(async () => {
   });
   alice = await gateway.key('alice');
   mallory = await gateway.key('mallory');
-  const submitted = await asAlice('POST', SUBMIT, BODY);
+  const submitted = await request(gateway.port, 'POST', SUBMIT, [auth(alice), ALICES_KEY], BODY, HONEST_ADDRESS);
   assert.equal(submitted.status, 202, submitted.head);
   task = submitted.json.task_id;
 });
@@ -198,14 +199,13 @@ describe("access to another owner's task", () => {
   });
 
   it("repeating another owner's request and idempotency key creates a separate task", async () => {
-    const key = 'Idempotency-Key: alices-key';
-    const first = await request(gateway.port, 'POST', SUBMIT, [auth(alice), key], BODY, HONEST_ADDRESS);
+    const first = await request(gateway.port, 'POST', SUBMIT, [auth(alice), ALICES_KEY], BODY, HONEST_ADDRESS);
     assert.deepEqual([first.status, first.json.task_id], [200, task]);
-    const same = await asMallory('POST', SUBMIT, [key], BODY);
+    const same = await asMallory('POST', SUBMIT, [ALICES_KEY], BODY);
     assert.equal(same.status, 202);
     assert.match(same.head, /x-cache: MISS/i);
     assert.notEqual(same.json.task_id, task);
-    const other = await asMallory('POST', SUBMIT, [key], { ...BODY, leaf_index: 0 });
+    const other = await asMallory('POST', SUBMIT, [ALICES_KEY], { ...BODY, leaf_index: 0 });
     assert.deepEqual([other.status, other.json.code], [409, 'idempotency_conflict']);
     for (const value of ['', ' ', 'k'.repeat(5_000), 'a\u00e9', 'a\tb']) {
       const reply = await asMallory('POST', SUBMIT, [`Idempotency-Key: ${value}`], BODY);

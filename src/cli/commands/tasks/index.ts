@@ -19,7 +19,7 @@ const taskArgument = (yargs: Argv<object>) =>
 const termsFlags = (yargs: Argv<object>) =>
   taskArgument(yargs)
     .option('priority', { type: 'number', describe: 'New priority, 0 (lowest) to 9 (highest)' })
-    .option('expires-in', { ...stringOption('New deadline, as a duration from now such as 5m'), conflicts: 'deadline' })
+    .option('expires-in', { ...stringOption('Time from now to the deadline, such as 5m'), conflicts: 'deadline' })
     .option('deadline', { type: 'boolean', describe: '--no-deadline removes the deadline' });
 
 const termsOf = (argv: ArgsOf<typeof termsFlags>): TaskTerms => ({
@@ -115,7 +115,7 @@ const resubmit = gatewayCommand(
   async (argv, { client, terminal }) => {
     const result = await client.resubmitTask(await client.resolveTaskId(argv.id), termsOf(argv));
     const hasDeadlineFlag = argv['expires-in'] !== undefined || argv.deadline === false;
-    const kept = hasDeadlineFlag ? ', so it keeps its deadline; change that with zkraft tasks set' : '';
+    const kept = hasDeadlineFlag ? `; to change its deadline, use zkraft tasks set ${result.task_id}` : '';
     const note = result.created ? '' : ` (already resubmitted${kept})`;
     terminal.result(result, [`${result.task_id}  ${result.status}${note}`]);
   },
