@@ -137,6 +137,7 @@ export async function startDev(dataDir: string, flags: readonly string[] = [], d
 /**
  * Runs the CLI in `cwd` through a proxy of the gateway, and rejects unless it exits with 0. `command` is split at spaces.
  * `onResponse` receives `METHOD PATH STATUS` after the gateway has responded and before the CLI has the response.
+ * A page of results holds at most 20, so that a batch takes several pages however soon it is proved.
  */
 export async function zkraftThroughProxy(
   command: string,
@@ -146,7 +147,8 @@ export async function zkraftThroughProxy(
 ) {
   const proxy = createServer((request, response) => {
     const { method, url, headers } = request;
-    const upstream = httpRequest(`${gatewayUrl}${url}`, { method, headers }, (reply) => {
+    const path = url?.replace(/(\/results\?.*limit=)\d+/, (_, start) => `${start}20`);
+    const upstream = httpRequest(`${gatewayUrl}${path}`, { method, headers }, (reply) => {
       onResponse(`${method} ${url} ${reply.statusCode}`, () => running.child.kill('SIGKILL'));
       reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
     });
