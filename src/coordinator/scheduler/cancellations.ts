@@ -119,7 +119,7 @@ export class Cancellations {
     const open = requests.filter(({ taskId }) => this.#isOpen(taskId, window));
     await Promise.all(open.map((request) => this.#propose(request)));
     for (const { taskId } of open) this.#unwritten.push(taskId);
-    // The last row of a full page has the same owner as the row `PAGE_ROWS - 1` places before it.
+    // The rows are grouped by owner. An owner with `PAGE_ROWS` of them may have more, which follow its last row.
     const lastRows = requests.filter(({ owner }, i) => requests[i + 1 - PAGE_ROWS]?.owner === owner);
     return lastRows.length === 0 ? undefined : Object.fromEntries(lastRows.map(({ owner, taskId }) => [owner, taskId]));
   }

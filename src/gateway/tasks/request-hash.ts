@@ -4,7 +4,7 @@ import { ELEMENT } from '../../api/common.ts';
 import type { Schema } from '../../api/json-schema.ts';
 import { canonicalHash } from '../../common/index.ts';
 
-/** These fields do not affect the proof. */
+/** Fields of a submission that do not affect its proof, and are left out of its hash. */
 const IGNORED = { priority: undefined, fresh: undefined, expires_at: undefined, expires_in: undefined };
 
 /**

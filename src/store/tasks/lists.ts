@@ -100,7 +100,7 @@ function itemsByStatus(bounds: PageBounds, status: string, ofOwner: Sql | undefi
     WHERE request_id IS NULL AND ${hasStatus} AND ${canBeLeased} AND ${pageOf(bounds)})`;
 }
 
-/** Returns a query for at least the pending tasks of a page, from one range of `tasks_ready_idx` for each priority. */
+/** Returns a query for a page of an owner's pending tasks of each priority. The caller merges them into one page. */
 const pendingOf = (owner: string, bounds: PageBounds): Sql => sql`
   SELECT found.* FROM generate_series(0, 9) AS level, LATERAL (
     SELECT * FROM tasks WHERE status = 'pending' AND owner COLLATE "C" = ${owner} AND priority = level AND ${pageOf(bounds)}) AS found`;

@@ -8,7 +8,7 @@ import type { ControlRequest } from './control.ts';
 import { UNSHARE } from './duplicates.ts';
 import { inheritedColumn, traceOf } from './rows.ts';
 
-/** A deadline as a request gives it. */
+/** A requested deadline: a time, or a delay from now on the database's clock. */
 export type Deadline = { readonly at: Date } | { readonly inMs: number };
 
 export interface Terms {
