@@ -11,7 +11,7 @@ export function checkInvariants(state: CoordinatorState): void {
     invariant(
       task.attempt >= 1 ||
         task.phase === 'cancelled' ||
-        ['preempted', 'shutting_down'].includes(task.error?.code ?? ''),
+        ['preempted', 'shutting_down', 'deadline_exceeded'].includes(task.error?.code ?? ''),
       `task ${id} counts its attempts from 1`,
     );
     const completed = task.phase === 'completed';

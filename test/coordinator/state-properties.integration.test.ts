@@ -10,6 +10,7 @@ import {
   encodeState,
   leasedTasks,
   loadOf,
+  STATE_VERSION,
   type StateEvent,
   tasksOf,
 } from '../../src/coordinator/state/index.ts';
@@ -28,15 +29,17 @@ interface Run {
   readonly entries: readonly Uint8Array[];
 }
 
-function play(list: readonly Step[], see?: (state: CoordinatorState, events: StateEvent[]) => void): Run {
+/** Applies the steps. A few of them raise the state version instead, so that a run covers the first and the latest rules. */
+function play(list: readonly Step[], see?: (state: CoordinatorState, events: StateEvent[], kind: string) => void): Run {
   const state = createState();
   const entries: Uint8Array[] = [];
   list.forEach((step, i) => {
-    const command = commandOf(state, step);
+    const isUpgrade = step.action === 15 && step.pick < 4;
+    const command = isUpgrade ? ({ kind: 'version_raised', to: STATE_VERSION } as const) : commandOf(state, step);
     const entry = encodeCommand(command, step.nowMs);
     entries.push(entry);
     const events = applyEntry(state, entry, i + 1);
-    see?.(state, events);
+    see?.(state, events, command.kind);
   });
   return { state, entries };
 }
@@ -48,6 +51,7 @@ test("the state machine's invariants hold after every log entry", () => {
   let shared = 0;
   let spares = 0;
   let returns = 0;
+  let expiries = 0;
   fc.assert(
     fc.property(steps, (list) => {
       play(list, (state, events) => {
@@ -56,6 +60,7 @@ test("the state machine's invariants hold after every log entry", () => {
         for (const id of state.leases.keys()) if (loadOf(state, id) < tasksOf(state, id).length) shared += 1;
         for (const { id, slots } of state.workers.values()) if (loadOf(state, id) > slots) spares += 1;
         returns += events.filter((event) => event.kind === 'lease_ended' && event.code === 'shutting_down').length;
+        expiries += events.filter((event) => event.kind === 'failed' && event.code === 'deadline_exceeded').length;
         completions += events.filter((event) => event.kind === 'completed').length;
         quarantines += events.filter((event) => event.kind === 'worker_changed' && event.to === 'quarantined').length;
       });
@@ -64,6 +69,7 @@ test("the state machine's invariants hold after every log entry", () => {
   );
   // Check that the generated sequences cover concurrent leases, completions, quarantines and chunks.
   assert.ok(live >= 4 && completions > 120 && quarantines > 20, `${live} ${completions} ${quarantines}`);
+  assert.ok(expiries > 10, `${expiries} tasks expired`);
   assert.ok(shared > 500, `${shared} times a worker held a chunk`);
   assert.ok(
     spares > 100 && returns > 10,
@@ -133,12 +139,14 @@ test("a stale or rejected command changes only the state's time and index", () =
         return JSON.stringify({ ...json, index: 0, nowMs: 0 });
       };
       let before = strip(createState());
-      play(list, (state, events) => {
+      play(list, (state, events, command) => {
         const now = strip(state);
         const kinds = events.map(({ kind }) => kind);
-        // A stale result does not affect the other results of its chunk.
-        if (kinds.includes('rejected') || (kinds.includes('stale') && !kinds.includes('completed')))
-          assert.equal(now, before);
+        // In a command for several tasks, a stale one does not affect the others.
+        const isPartial =
+          ['task_completed', 'chunk_expired', 'tasks_expired'].includes(command) &&
+          kinds.some((kind) => kind !== 'stale');
+        if (kinds.includes('rejected') || (kinds.includes('stale') && !isPartial)) assert.equal(now, before);
         before = now;
       });
     }),

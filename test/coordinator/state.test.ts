@@ -485,6 +485,23 @@ test('cancellation ends leased and pending tasks but has no effect on terminal o
   assert.deepEqual(kinds(cancel(T3)), ['stale']);
 });
 
+test('of a proof and an expiry, the first in the log decides, and a task expires once', () => {
+  const c = new StateFixture();
+  c.do({ kind: 'version_raised', to: STATE_VERSION });
+  c.worker('w1');
+  for (const id of [T1, T2]) c.assign(id, 'w1');
+  const late = c.lease(T2);
+  c.complete(c.lease(T1));
+  const tasks = [T1, T2, T3].map((taskId) => ({ taskId, requestId: 'r', attempt: 0 }));
+  assert.deepEqual(kinds(c.do({ kind: 'tasks_expired', tasks })), ['stale', 'lease_ended', 'failed', 'failed']);
+  c.complete(late);
+  assert.deepEqual(kinds(c.do({ kind: 'tasks_expired', tasks })), ['stale', 'stale', 'stale']);
+  assert.deepEqual(
+    [T1, T2, T3].map((id) => c.state.tasks.get(id)?.phase),
+    ['completed', 'failed', 'failed'],
+  );
+});
+
 describe('state version', () => {
   const LATER = STATE_VERSION + 1;
   const NEXT: StateVersions = { supported: LATER, since: (kind) => (kind === 'outbox_refilled' ? LATER : 1) };
