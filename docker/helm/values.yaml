@@ -101,6 +101,8 @@ poolDefaults:
   image: ''
   # The only owners whose tasks the pool receives. If empty, its workers are shared.
   owners: []
+  # Whether the workers take only the tasks that name the pool, themselves or through their circuit.
+  poolOnly: false
   # Circuit files that a worker keeps on its node's disk. It must hold the largest circuit that fits in its memory.
   cacheGiB: 8
   # Time for which a stopping worker may finish its proofs.

@@ -105,7 +105,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: No worker is available, and tasks are waiting for a worker pool
-          description: Check the autoscaler, the events of the pool's pods and the log of the pod `invitations`.
+          description: Run `zkraft admin pools ls`, and check the pool's hosts or autoscaler. With the Helm chart, read the events of its pods and the log of the pod `invitations`.
       - alert: ZkraftTooFewWorkers
         # One failed count of the queue must not restart the 15 minutes.
         expr: sum(max by (pool) (last_over_time(coordinator_workers_wanted[5m]))) > max(coordinator_workers_active)

@@ -105,6 +105,8 @@ export async function withGateway<T>(use: (url: string) => Promise<T>): Promise<
     monitoring: absent,
     keys: absent,
     audit: absent,
+    accounts: absent,
+    pools: absent,
     workerRequests: absent,
     artifacts: absent,
     trees: absent,

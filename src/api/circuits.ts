@@ -13,6 +13,7 @@ import {
   nullable,
   pageCursor,
   pageLimit,
+  poolName,
   ptauFile,
   successResponse,
   time,
@@ -87,6 +88,11 @@ export const activateBody = Type.Object(
     ),
   },
   { ...closed, examples: [{ expected_default: 'ab51fafa' }] },
+);
+
+export const settingsBody = Type.Object(
+  { pool: nullable(poolName('a pool'), 'the pool of your later tasks that name none, or null for any worker') },
+  { title: 'CircuitSettings', ...closed, examples: [{ pool: 'gpu' }] },
 );
 
 export const suspendBody = Type.Object(
@@ -204,7 +210,7 @@ const circuit = Type.Object(
     }),
     cost: Type.Object({
       measured: Type.Boolean({
-        description: "true if measured with a sample input, false if estimated from the circuit's size",
+        description: "true if measured with a sample input, as CPU time; false if estimated from the circuit's size",
       }),
       witness_ms: Type.Number(),
       prove_ms: Type.Number({ description: 'proving time on one thread' }),
@@ -214,6 +220,7 @@ const circuit = Type.Object(
       witness_bytes: Type.Number({ description: 'the part of proof_bytes that the witness calculator uses' }),
     }),
     timeout_ms: Type.Optional(Type.Integer({ description: 'time limit for computing one witness, if one was set' })),
+    pool: Type.Optional(Type.String({ description: 'the pool of your tasks that name none, if you have set one' })),
     files: Type.Object(
       { zkey: file, wasm: Type.Optional(file), r1cs: Type.Optional(file) },
       { description: 'the files of the version; without wasm, it takes only witnesses' },

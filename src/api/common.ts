@@ -175,7 +175,14 @@ export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
   'circuit_suspended',
   'circuit_retired',
   'single_party_key',
+  'pool_not_found',
 ];
+
+export const poolName = (description: string) =>
+  Type.String({
+    pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$',
+    description: `${description}; the name has 1 to 64 letters, digits, dots, underscores or hyphens, and begins with a letter or digit`,
+  });
 
 /** Builds the schema of a successful response with the given fields. */
 export const successResponse = <T extends TProperties>(

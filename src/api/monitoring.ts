@@ -5,7 +5,7 @@ import { closed, count, flag, nullable, pageLimit, successResponse, text, time }
 import { scope } from './keys.ts';
 import { listFilters, listQuery, taskSummary, tasksResponse } from './tasks.ts';
 import { type Static, Type } from './typebox.ts';
-import { worker } from './workers.ts';
+import { pool, worker } from './workers.ts';
 
 export const statisticsQuery = Type.Object(
   {
@@ -191,6 +191,7 @@ export const clusterResponse = successResponse(
     workers: Type.Array(worker, {
       description: 'the first 1,000 workers that have not ended, in order of ID, and then the 20 that ended last',
     }),
+    pools: Type.Array(pool, { description: "the pools, by name, as of the leader's last count of the queue" }),
     worker_count: count('number of workers, including those that are not listed'),
     ended_count: count('how many of those are dead or stopped'),
   },

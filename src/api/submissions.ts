@@ -3,7 +3,7 @@
 import { BATCH_SIZE_MAX } from '../common/index.ts';
 import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
-import { closed, duration, ELEMENT, guard, metadata, nullable, VERSION_PREFIX } from './common.ts';
+import { closed, duration, ELEMENT, guard, metadata, nullable, poolName, VERSION_PREFIX } from './common.ts';
 import { key, leaf, row, selectedTag, params as treeParams } from './trees.ts';
 import { type Static, Type } from './typebox.ts';
 
@@ -28,6 +28,16 @@ export const termsBody = Type.Object(
 
 export type TermsBody = Static<typeof termsBody>;
 
+export const resubmitBody = Type.Object(
+  {
+    ...termsBody.properties,
+    pool: guard(
+      nullable(poolName('another pool'), "the new task's pool, or null for that of its circuit, if it has one"),
+    ),
+  },
+  { title: 'ResubmitBody', ...closed, examples: [{ expires_in: '5m' }] },
+);
+
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {
   circuit_version: guard(
@@ -38,6 +48,9 @@ const submitFields = {
     }),
   ),
   priority: priority('an integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first'),
+  pool: guard(
+    poolName("the pool whose workers alone receive the tasks; by default, the circuit's pool, or any worker"),
+  ),
   fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
   metadata: metadata(
     'an object of up to 16 strings of your own, such as an order ID, that status, lists and events return; it is not ' +

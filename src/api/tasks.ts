@@ -242,6 +242,7 @@ const progressFields = {
   priority: Type.Integer({ minimum: 0, maximum: 9 }),
   created_at: time('submission time'),
   expires_at: Type.Optional(time('the deadline, if there is one')),
+  pool: Type.Optional(Type.String({ description: 'the pool whose workers alone receive it, if there is one' })),
   started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
   completed_at: Type.Optional(time('time at which the task reached a final status')),
   resubmitted_as: Type.Optional(

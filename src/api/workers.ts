@@ -11,6 +11,7 @@ import {
   nullable,
   pageCursor,
   pageLimit,
+  poolName,
   successResponse,
   text,
   time,
@@ -28,6 +29,9 @@ const slotsLimit = nullable(
   Type.Integer(),
   "the invitation's limit on the tasks that a worker holds at once; null if it has none",
 );
+
+const poolOf = nullable(Type.String(), "the worker's pool; null if it has none");
+const poolOnly = flag('whether the worker receives only the tasks of its pool');
 
 const endTime = Type.String({ format: 'date-time' });
 
@@ -89,6 +93,8 @@ const workerFields = {
   slots: count('number of assignments that the worker can hold'),
   owners: ownersLimit,
   slots_max: slotsLimit,
+  pool: Type.Optional(poolOf),
+  pool_only: Type.Optional(poolOnly),
   used: count('occupied slots; one more than slots while the spare slot is in use'),
   proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
   speed: nullable(
@@ -113,6 +119,22 @@ const workerFields = {
 export const worker = Type.Object(workerFields, { title: 'ClusterWorker' });
 /** The leader stores this type in its status, so it may gain only optional fields. */
 export type WorkerStatus = Static<typeof worker>;
+
+export const pool = Type.Object(
+  {
+    name: Type.String(),
+    workers: count('its workers that can receive tasks'),
+    slots: count('their slots'),
+    used: count('how many of those are occupied'),
+    pending: count('pending tasks that name the pool'),
+    workers_wanted: count("the pool's value of the metric coordinator_workers_wanted"),
+  },
+  { title: 'Pool' },
+);
+export type PoolStatus = Static<typeof pool>;
+
+export const poolParams = Type.Object({ name: poolName('a pool') });
+export const removePoolResponse = successResponse('The pool is removed.', { pool: Type.String() });
 
 export const listQuery = Type.Object(
   {
@@ -214,7 +236,9 @@ const invitation = Type.Object(
     quarantined: flag('whether no worker can join until the worker ID `invitation.ID` is released'),
     owners: ownersLimit,
     slots: slotsLimit,
-    pool: nullable(Type.String(), "the Helm chart's worker pool that uses the invitation; null for any other"),
+    pool: poolOf,
+    pool_only: poolOnly,
+    from_chart: flag('whether the Helm chart made the invitation, and will cancel it'),
     expires_at: nullable(time('expiry time'), 'time after which no worker can join; null if there is none'),
   },
   { title: 'Invitation' },
@@ -258,6 +282,8 @@ export const inviteBody = Type.Object(
         description: 'how many tasks each worker may hold at once, 1 to 1024; by default, no limit',
       }),
     ),
+    pool: guard(poolName('the pool to which the workers belong, which is created if it is new')),
+    pool_only: guard(flag('whether the workers receive only the tasks of that pool, and not those that name none')),
     addresses: Type.Optional(
       Type.Array(Type.String({ maxLength: 260 }), {
         maxItems: 16,

@@ -7,6 +7,45 @@
 import type { CalldataJson, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';
 
+export interface NetworkUsageQuery {
+  /** What a row stands for: worker (default), pool or circuit. */
+  group_by?: 'worker' | 'pool' | 'circuit';
+  /** A date or an RFC 3339 time, rounded down to a UTC day; by default, the start of the last day's month. */
+  since?: string;
+  /** The exclusive end, rounded up to a UTC day; by default, the end of today. */
+  until?: string;
+}
+
+/** The totals of the period, most proving time first. They add up to the owners' usage. */
+export interface NetworkUsage {
+  success: true;
+  /** What a row stands for: worker (default), pool or circuit. */
+  group_by: 'worker' | 'pool' | 'circuit';
+  /** Start of the first day (UTC). */
+  since: string;
+  /** End of the last day (UTC). */
+  until: string;
+  rows: readonly NetworkUsageRow[];
+  /** X-Request-ID, as in the logs. */
+  request_id: string;
+}
+
+export interface NetworkUsageRow {
+  /**
+   * A worker's ID, a pool, a built-in circuit or OWNER/ID; or (none) for workers without a pool, (merged)
+   * for the least busy beyond the limits, and (earlier) for usage from before these accounts.
+   */
+  name: string;
+  /** Accepted proofs. */
+  proofs: number;
+  /** Attempts that ended in an error, including those with a wrong input. */
+  failed_attempts: number;
+  /** As in the owners' usage, so including attempts without a proof. */
+  proving_seconds: number;
+  /** Time for which the workers were connected to a leader; absent for a circuit. */
+  connected_seconds?: number;
+}
+
 export interface AuditQuery {
   /** Maximum number of entries per page, 1 to 100 (default 100). */
   limit?: number;
@@ -245,7 +284,7 @@ export interface Circuit {
    */
   calculator_rewrite: 'applied' | 'unrecognized' | 'off' | 'none';
   cost: {
-    /** True if measured with a sample input, false if estimated from the circuit's size. */
+    /** True if measured with a sample input, as CPU time; false if estimated from the circuit's size. */
     measured: boolean;
     witness_ms: number;
     /** Proving time on one thread. */
@@ -260,6 +299,8 @@ export interface Circuit {
   };
   /** Time limit for computing one witness, if one was set. */
   timeout_ms?: number;
+  /** The pool of your tasks that name none, if you have set one. */
+  pool?: string;
   /** The files of the version; without wasm, it takes only witnesses. */
   files: {
     zkey: StoredFile;
@@ -385,6 +426,11 @@ export type UndecidedRegistration = RegistrationFields & {
   error?: undefined;
   code?: undefined;
 };
+
+export interface CircuitSettings {
+  /** The pool of your later tasks that name none, or null for any worker. */
+  pool: null | string;
+}
 
 /** The end of a task, a batch or an item of a batch; an event contains no proof. */
 export type TaskEvent =
@@ -621,6 +667,8 @@ export interface ClusterStatus {
   members: readonly ClusterMember[];
   /** The first 1,000 workers that have not ended, in order of ID, and then the 20 that ended last. */
   workers: readonly ClusterWorker[];
+  /** The pools, by name, as of the leader's last count of the queue. */
+  pools: readonly Pool[];
   /** Number of workers, including those that are not listed. */
   worker_count: number;
   /** How many of those are dead or stopped. */
@@ -684,6 +732,10 @@ export interface ClusterWorker {
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots_max: null | number;
+  /** The worker's pool; null if it has none. */
+  pool?: null | string;
+  /** Whether the worker receives only the tasks of its pool. */
+  pool_only?: boolean;
   /** Occupied slots; one more than slots while the spare slot is in use. */
   used: number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
@@ -736,6 +788,20 @@ export interface WorkerEnd {
 export interface WorkerSpeed {
   circuit_id: string;
   ms_per_proof: number;
+}
+
+export interface Pool {
+  name: string;
+  /** Its workers that can receive tasks. */
+  workers: number;
+  /** Their slots. */
+  slots: number;
+  /** How many of those are occupied. */
+  used: number;
+  /** Pending tasks that name the pool. */
+  pending: number;
+  /** The pool's value of the metric coordinator_workers_wanted. */
+  workers_wanted: number;
 }
 
 export interface SubmissionCountsQuery {
@@ -945,6 +1011,8 @@ export interface Submission {
   created_at: string;
   /** The deadline, if there is one (UTC). */
   expires_at?: string;
+  /** The pool whose workers alone receive it, if there is one. */
+  pool?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -1261,6 +1329,11 @@ export interface ProveBody {
   circuit_version?: string;
   /** An integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first. */
   priority?: number;
+  /**
+   * The pool whose workers alone receive the tasks; by default, the circuit's pool, or any worker; the name
+   * has 1 to 64 letters, digits, dots, underscores or hyphens, and begins with a letter or digit.
+   */
+  pool?: string;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
   /**
@@ -1308,6 +1381,17 @@ export interface PathSelector {
   pad_to?: number;
 }
 
+export interface ResubmitBody {
+  /** An integer from 0 (lowest) to 9. */
+  priority?: number;
+  /** The new deadline, or null for none. */
+  expires_at?: null | string;
+  /** A duration with a unit, such as 30s, from now to the deadline. */
+  expires_in?: string;
+  /** The new task's pool, or null for that of its circuit, if it has one. */
+  pool?: null | string;
+}
+
 export interface TaskTerms {
   /** An integer from 0 (lowest) to 9. */
   priority?: number;
@@ -1333,6 +1417,11 @@ export interface TransitionRequest {
   circuit_version?: string;
   /** An integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first. */
   priority?: number;
+  /**
+   * The pool whose workers alone receive the tasks; by default, the circuit's pool, or any worker; the name
+   * has 1 to 64 letters, digits, dots, underscores or hyphens, and begins with a letter or digit.
+   */
+  pool?: string;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
   /**
@@ -1554,6 +1643,7 @@ export interface SubmitResponse {
   priority?: number;
   created_at?: string;
   expires_at?: string;
+  pool?: string;
   started_at?: string;
   completed_at?: string;
   resubmitted_as?: readonly string[];
@@ -1657,6 +1747,8 @@ export interface TaskOrBatchFields {
   created_at: string;
   /** The deadline, if there is one (UTC). */
   expires_at?: string;
+  /** The pool whose workers alone receive it, if there is one. */
+  pool?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -1823,6 +1915,8 @@ export interface TaskSummary {
   created_at: string;
   /** The deadline, if there is one (UTC). */
   expires_at?: string;
+  /** The pool whose workers alone receive it, if there is one. */
+  pool?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -1892,6 +1986,8 @@ export interface ListedTask {
   created_at: string;
   /** The deadline, if there is one (UTC). */
   expires_at?: string;
+  /** The pool whose workers alone receive it, if there is one. */
+  pool?: string;
   /** Approximate time at which the latest proving attempt started (UTC). */
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
@@ -2719,8 +2815,12 @@ export interface Invitation {
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots: null | number;
-  /** The Helm chart's worker pool that uses the invitation; null for any other. */
+  /** The worker's pool; null if it has none. */
   pool: null | string;
+  /** Whether the worker receives only the tasks of its pool. */
+  pool_only: boolean;
+  /** Whether the Helm chart made the invitation, and will cancel it. */
+  from_chart: boolean;
   /** Time after which no worker can join; null if there is none. */
   expires_at: null | string;
 }
@@ -2739,6 +2839,13 @@ export interface NewInvitation {
   owners?: readonly string[];
   /** How many tasks each worker may hold at once, 1 to 1024; by default, no limit. */
   slots?: number;
+  /**
+   * The pool to which the workers belong, which is created if it is new; the name has 1 to 64 letters,
+   * digits, dots, underscores or hyphens, and begins with a letter or digit.
+   */
+  pool?: string;
+  /** Whether the workers receive only the tasks of that pool, and not those that name none. */
+  pool_only?: boolean;
   /**
    * Up to 16 addresses (host:port) at which workers reach the coordinators; by default, their advertised
    * addresses.
@@ -2838,6 +2945,10 @@ export interface WorkerDetails {
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots_max: null | number;
+  /** The worker's pool; null if it has none. */
+  pool?: null | string;
+  /** Whether the worker receives only the tasks of its pool. */
+  pool_only?: boolean;
   /** Occupied slots; one more than slots while the spare slot is in use. */
   used: number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
@@ -2970,6 +3081,11 @@ export interface MerkleBody {
   circuit_version?: string;
   /** An integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first. */
   priority?: number;
+  /**
+   * The pool whose workers alone receive the tasks; by default, the circuit's pool, or any worker; the name
+   * has 1 to 64 letters, digits, dots, underscores or hyphens, and begins with a letter or digit.
+   */
+  pool?: string;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
   /**

@@ -18,6 +18,7 @@ import type {
   ChangePreview,
   Circuit,
   CircuitPreload,
+  CircuitSettings,
   ClusterStatus,
   CompletedTask,
   ControlResponse,
@@ -37,6 +38,8 @@ import type {
   ListedTask,
   Member,
   MerkleBody,
+  NetworkUsage,
+  NetworkUsageQuery,
   NewApiKey,
   NewInvitation,
   NewTree,
@@ -50,6 +53,7 @@ import type {
   ProveBody,
   Registration,
   RegistrationLimits,
+  ResubmitBody,
   RevokedWorker,
   SetCircuitKeyBody,
   SparsePath,
@@ -193,8 +197,10 @@ export interface MonitoringClient {
   resolveTaskId(prefix: string, options?: CallOptions): Promise<string>;
   /** Returns the event history of a single task or batch item. A batch has none: its ID gets `task_not_found`. */
   taskHistory(taskId: string, options?: CallOptions): Promise<TaskHistory>;
-  /** Returns the Raft members and the workers. Requires the `admin` scope. */
+  /** Returns the Raft members, the workers and the pools. Requires the `admin` scope. */
   clusterStatus(options?: CallOptions): Promise<ClusterStatus>;
+  /** Returns the proofs and the proving time of each worker, pool or circuit, for whole UTC days. Requires the `admin` scope. */
+  networkUsage(options?: NetworkUsageQuery & CallOptions): Promise<NetworkUsage>;
 }
 
 /**
@@ -240,6 +246,8 @@ export interface AdminClient {
   invitations(options?: CallOptions): Promise<readonly Invitation[]>;
   /** Cancels an invitation, and revokes its workers if it is ephemeral. Rejects with `invitation_not_found`. */
   cancelInvitation(invitationId: string, options?: CallOptions): Promise<void>;
+  /** Removes a pool of workers. Rejects with `pool_not_found` or `pool_in_use`. */
+  removePool(name: string, options?: CallOptions): Promise<void>;
 }
 
 export interface EventOptions extends Pick<CallOptions, 'signal'>, TraceOptions {
@@ -418,6 +426,8 @@ export interface CircuitClient {
   preloadCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
   /** Makes the gateway reject new tasks for a version. Tasks that were already accepted still finish. */
   retireCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
+  /** Sets the pool of your later tasks for a circuit, which may be built in. Rejects with `pool_not_found`. */
+  setCircuit(circuitId: string, settings: CircuitSettings, options?: CallOptions): Promise<Circuit>;
   /** Removes a circuit. Its verification keys remain available by version. */
   deleteCircuit(circuitId: string, options?: CallOptions): Promise<void>;
   /**
@@ -1002,11 +1012,11 @@ export interface TaskClient {
    */
   setTask(taskId: string, terms: TaskTerms, options?: CallOptions): Promise<ControlResponse>;
   /**
-   * Creates a new task from a failed or cancelled one, with its priority and deadline unless `options` gives others. Repeating
+   * Creates a new task from a failed or cancelled one, with its priority, pool and deadline unless `options` gives others. Repeating
    * the call returns the same new task. Rejects with `task_not_failed` if the original task has any other status, and with
    * `deadline_required` if it would keep a deadline that has passed.
    */
-  resubmitTask(taskId: string, options?: TaskTerms & CallOptions): Promise<ControlResponse & { created: boolean }>;
+  resubmitTask(taskId: string, options?: ResubmitBody & CallOptions): Promise<ControlResponse & { created: boolean }>;
   /** Erases a task or batch, including its private input and its proofs. Rejects with `task_not_finished`. */
   deleteTask(taskId: string, options?: CallOptions): Promise<void>;
   /**

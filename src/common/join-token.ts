@@ -23,7 +23,19 @@ export interface JoinToken {
   readonly serverNames: readonly string[];
 }
 
-/** An autoscaled group of equal workers. Its invitation describes it, so that the leader knows it while it is empty. */
+/** The limits of an invitation. A worker keeps them for as long as it is joined. */
+export interface WorkerLimits {
+  /** The only owners whose tasks the worker receives. */
+  readonly owners?: readonly string[] | undefined;
+  /** Maximum number of tasks that the worker holds at once. */
+  readonly slots?: number | undefined;
+  /** The pool whose tasks the worker may receive. */
+  readonly pool?: string | undefined;
+  /** Whether it receives no other tasks. */
+  readonly isPoolOnly?: boolean | undefined;
+}
+
+/** The Helm chart's description of one of its pools, so that the leader knows the pool's size while it is empty. */
 export interface WorkerPool {
   readonly name: string;
   /** The slots and the memory that each worker offers. */

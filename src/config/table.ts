@@ -536,6 +536,11 @@ export const SETTINGS = {
     "Bearer token of 16 to 256 characters for the gateway's metrics. A client that needs an API key can read them with this token, or with a key that has the admin scope.",
     { secret: true },
   ),
+  'metrics.circuits': setting<readonly string[]>(
+    { type: 'array', items: textMatching('^[A-Za-z0-9._-]{1,64}/[A-Za-z0-9._-]{1,64}$'), maxItems: 64 },
+    [],
+    "Registered circuits, each as OWNER/ID, that a coordinator's metrics name in the label circuit. All others count as other, because the readers of metrics may not be their owners.",
+  ),
   'metrics.path': setting(textMatching('^/[A-Za-z0-9/_-]{1,64}$'), '/metrics', 'HTTP path of the Prometheus metrics.'),
 } as const satisfies Record<string, Setting>;
 

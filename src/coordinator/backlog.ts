@@ -1,32 +1,36 @@
 /**
  * Explains why an eligible worker is idle, from the leader's last count of the pending tasks. The explanation goes to the
- * worker, so it names no owner or circuit. Its cost does not depend on the size of the queue or the fleet.
+ * worker, so it names no owner, pool or circuit. Its cost does not depend on the size of the queue or the fleet.
  */
 import { formatBytes, type WorkerAdvice, workerAdvice } from '../common/index.ts';
-import type { PendingCount } from '../store/index.ts';
+import { laneName, type PendingCount } from '../store/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
-import type { Worker } from './state/index.ts';
+import { poolsOfWorker, type Worker } from './state/index.ts';
 
 /** Every task is pending for a moment, and the database shows its assignment late. Only an older task is waiting. */
 const WAITING_MS_MIN = 3_000;
-/** The pool of the tasks that shared workers may receive. Every other pool has the name of an owner. */
+/** Stands for the owners of all tasks that shared workers may receive. */
 const SHARED = '';
 
 export class Backlog {
   /** Monotonic time at which the count started. */
   readonly countedAtMs: number;
-  /** The least memory that a waiting task needs, by pool. It is infinite if all their circuits are suspended. */
+  /** The least memory that a waiting task needs, by lane. It is infinite if all their circuits are suspended. */
   readonly #bytesMin = new Map<string, number>();
+  readonly #owners = new Set<string>();
 
   constructor(pending: readonly PendingCount[], catalog: Pick<CircuitCatalog, 'cached'>, countedAtMs: number) {
     this.countedAtMs = countedAtMs;
-    for (const { owner, isDedicated, circuitDigest, ageMs } of pending) {
+    for (const { owner, pool, isDedicated, circuitDigest, ageMs } of pending) {
       const circuit = catalog.cached(circuitDigest);
       if (ageMs < WAITING_MS_MIN) continue;
       const bytes =
         circuit?.isSuspended === false ? circuit.cost.keyBytes + circuit.cost.proofBytes : Number.POSITIVE_INFINITY;
-      for (const pool of isDedicated ? [owner] : [owner, SHARED])
-        this.#bytesMin.set(pool, Math.min(bytes, this.#bytesMin.get(pool) ?? bytes));
+      for (const audience of isDedicated ? [owner] : [owner, SHARED]) {
+        const lane = laneName({ owner: audience, pool });
+        this.#bytesMin.set(lane, Math.min(bytes, this.#bytesMin.get(lane) ?? bytes));
+        this.#owners.add(audience);
+      }
     }
   }
 
@@ -35,14 +39,27 @@ export class Backlog {
   }
 
   /** `freeSinceMs` is the monotonic time from which the scheduler could have given the worker a task. */
-  explainIdle({ owners, memoryBytes }: Pick<Worker, 'owners' | 'memoryBytes'>, freeSinceMs: number): WorkerAdvice {
+  explainIdle(
+    worker: Pick<Worker, 'owners' | 'pool' | 'isPoolOnly' | 'memoryBytes'>,
+    freeSinceMs: number,
+  ): WorkerAdvice {
     if (this.isEmpty) return workerAdvice('No tasks are waiting.');
-    const needs = (owners ?? [SHARED]).flatMap((pool) => this.#bytesMin.get(pool) ?? []);
-    if (needs.length === 0) {
+    const { owners, memoryBytes } = worker;
+    const served = (owners ?? [SHARED]).filter((owner) => this.#owners.has(owner));
+    if (served.length === 0) {
       const which = owners ? "the worker's invitation does not name" : 'use only their dedicated workers';
       return workerAdvice(
         `The waiting tasks belong to owners that ${which}.`,
         'If the worker should serve them, join again with an invitation that names them.',
+      );
+    }
+    const lanes = served.flatMap((owner) => poolsOfWorker(worker).map((pool) => laneName({ owner, pool })));
+    const needs = lanes.flatMap((lane) => this.#bytesMin.get(lane) ?? []);
+    if (needs.length === 0) {
+      return workerAdvice(
+        worker.isPoolOnly
+          ? "No waiting task names the worker's pool, and it takes no others."
+          : 'The waiting tasks name pools to which the worker does not belong.',
       );
     }
     const bytes = Math.min(...needs);

@@ -35,7 +35,11 @@ export class CircuitCatalog {
   /** The versions for which this process has accepted a proof. `isStored` is false if recording that in the database failed. */
   readonly #proved = new FairCache<{ isStored: boolean }>({ max: LIMITS.max });
 
-  constructor(store: VersionStore, blobs: Pick<BlobStore, 'get'>) {
+  readonly #labelled: readonly string[];
+
+  /** `labelled` is the setting `metrics.circuits`. */
+  constructor(store: VersionStore, blobs: Pick<BlobStore, 'get'>, labelled: readonly string[] = []) {
+    this.#labelled = labelled;
     this.#store = store;
     this.#blobs = blobs;
   }
@@ -43,6 +47,14 @@ export class CircuitCatalog {
   /** Returns a version if it is cached. */
   cached(digest: string): ScheduledVersion | undefined {
     return this.#versions.get(digest)?.circuit;
+  }
+
+  /** Returns the name of a version's circuit in metrics. Owners choose their circuits' IDs, and others can read metrics. */
+  labelOf(digest: string): string {
+    const circuit = this.cached(digest);
+    if (circuit?.owner === undefined) return circuit?.circuitId ?? 'other';
+    const name = `${circuit.owner}/${circuit.circuitId}`;
+    return this.#labelled.includes(name) ? name : 'other';
   }
 
   /** Reads the given versions from the database, except those that were read within the last `REFRESH_MS`. */

@@ -1,19 +1,29 @@
-/** Computes the gauges that only the leader exports. metrics.ts describes each of them. */
-import type { DatabaseClock } from '../store/index.ts';
+/** Computes the gauges that only the leader exports, and the figures of the pools. metrics.ts describes the gauges. */
+import type { DatabaseClock, PoolStatus } from '../store/index.ts';
 import type { LeaderGauges, QueueGauges } from './metrics.ts';
 import type { DatabaseOwnership } from './projection/index.ts';
-import type { QueueCounter } from './queue-counter.ts';
+import type { QueueCount, QueueCounter } from './queue-counter.ts';
 import type { Replica } from './replica.ts';
 import type { SaturationMonitor } from './saturation.ts';
 import {
+  type Demand,
   estimateDemand,
   type Fleet,
   type HeartbeatTable,
   NO_POOL,
   type Pool,
   type PresentWorker,
+  UNKNOWN_SIZE,
 } from './scheduler/index.ts';
-import { assignmentsOf, invitationOf, recentDeaths, recentlyDead, slotsUsed } from './state/index.ts';
+import {
+  assignmentsOf,
+  isObsolete,
+  loadOf,
+  offersByPool,
+  recentDeaths,
+  recentlyDead,
+  slotsUsed,
+} from './state/index.ts';
 
 export interface GaugesOptions {
   readonly replica: Replica;
@@ -62,11 +72,9 @@ export class Gauges {
 
   /** Returns undefined unless the latest count of the pending tasks succeeded. */
   ofQueue(): QueueGauges | undefined {
-    const { queue, saturation } = this.#options;
-    const count = queue.latest;
+    const count = this.#options.queue.latest;
     if (!count) return undefined;
-    const isSaturated = saturation.stage !== undefined;
-    const { workers, queuedMs } = estimateDemand(count.work, this.#pools(), this.#scalableWorkers(), isSaturated);
+    const { workers, queuedMs } = this.#demand(count);
     return {
       coordinator_queue_depth: [{ value: count.depth }],
       coordinator_queue_seconds: [{ value: queuedMs / 1_000 }],
@@ -74,11 +82,49 @@ export class Gauges {
     };
   }
 
-  /** Lists the worker pools. If several invitations name a pool, the last one describes it. */
-  #pools(): Pool[] {
+  /** Describes the pools by name. The list is empty unless the latest count of the pending tasks succeeded. */
+  ofPools(): PoolStatus[] {
+    const { replica, fleet, queue } = this.#options;
+    const count = queue.latest;
+    if (!count || count.pools.size === 0) return [];
+    const wanted = this.#demand(count).workers;
+    const pools = new Map<string | undefined, PoolStatus>();
+    for (const [name, pending] of count.pools)
+      pools.set(name, { name, workers: 0, slots: 0, used: 0, pending, workers_wanted: wanted.get(name) ?? 0 });
+    for (const worker of fleet.eligible()) {
+      const pool = pools.get(worker.pool);
+      if (pool === undefined) continue;
+      pool.workers += 1;
+      pool.slots += worker.slots;
+      pool.used += loadOf(replica.state, worker.id);
+    }
+    return [...pools.values()];
+  }
+
+  #demand(count: QueueCount): Demand {
+    const isSaturated = this.#options.saturation.stage !== undefined;
+    return estimateDemand(count.work, this.#pools(count), this.#scalableWorkers(), isSaturated);
+  }
+
+  /** Lists the pools. One with an ephemeral invitation is autoscaled, and the newest such invitation describes it. */
+  #pools(count: QueueCount): Pool[] {
+    const { replica, clock } = this.#options;
+    const offers = offersByPool(replica.state, clock.wallNow());
     const pools = new Map<string, Pool>();
-    for (const { pool, limits } of this.#options.replica.state.invitations.values()) {
-      if (pool !== undefined) pools.set(pool.name, { ...pool, owners: limits?.owners });
+    for (const name of count.pools.keys()) {
+      // A pool without invitations and workers still shows the demand of the tasks that name it.
+      pools.set(name, {
+        name,
+        ...UNKNOWN_SIZE,
+        workersMax: 0,
+        offers: offers.get(name) ?? [{ pool: name, isPoolOnly: true }],
+      });
+    }
+    for (const invitation of replica.state.invitations.values()) {
+      const { ephemeral, limits = {}, pool: fromChart } = invitation;
+      const { pool: name = fromChart?.name ?? NO_POOL, owners } = limits;
+      if (ephemeral === undefined || isObsolete(invitation, clock.wallNow()) || (name === NO_POOL && owners)) continue;
+      pools.set(name, { name, ...UNKNOWN_SIZE, workersMax: ephemeral.places, ...fromChart, offers: [limits] });
     }
     return [...pools.values()];
   }
@@ -89,8 +135,7 @@ export class Gauges {
     const { state } = replica;
     const eligible = new Set(fleet.eligible().map(({ id }) => id));
     const workers: PresentWorker[] = [];
-    for (const { id, slots, memoryBytes, owners, draining } of state.workers.values()) {
-      const pool = invitationOf(state, id)?.pool?.name ?? NO_POOL;
+    for (const { id, slots, memoryBytes, owners, pool = NO_POOL, draining } of state.workers.values()) {
       const isEligible = eligible.has(id);
       // Outside the pools, an autoscaler adds shared workers, which cannot replace a worker that is limited to owners.
       const isScalable = pool !== NO_POOL || (owners === undefined && isEligible);

@@ -135,7 +135,7 @@ class CoordinatorNode implements Coordinator {
   constructor(options: CoordinatorOptions) {
     this.#options = withDefaults(options);
     this.#logger = options.logger.child({ coordinator_id: this.#options['coordinator.id'] });
-    this.#catalog = new CircuitCatalog(options.store, options.artifacts.blobs);
+    this.#catalog = new CircuitCatalog(options.store, options.artifacts.blobs, options['metrics.circuits']);
   }
 
   get grpcPort(): number {

@@ -7,13 +7,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
 import { quarantineError } from '../common/rpc/index.ts';
-import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
-import { failureRuleOf, TASK_KINDS } from '../tasks/index.ts';
+import type { DatabaseClock, LaneKey, ScheduledVersion, SchedulingStore } from '../store/index.ts';
+import { failureRuleOf } from '../tasks/index.ts';
+import { CapacityPublisher } from './capacity.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import { FaultAttribution, type LeaseEnded } from './fault-attribution.ts';
 import { Gauges } from './gauges.ts';
 import type { CoordinatorMetrics } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
+import { PRESENCE_SAMPLE_MS, PresenceMeter } from './presence.ts';
 import { ProgressMonitor } from './progress.ts';
 import { DatabaseOwnership } from './projection/index.ts';
 import { QueueCounter } from './queue-counter.ts';
@@ -110,6 +112,8 @@ export class Leader {
   readonly #preemptor: Preemptor;
   readonly #saturation: SaturationMonitor;
   readonly #admin: WorkerAdmin;
+  readonly #capacity: CapacityPublisher;
+  readonly #presence: PresenceMeter;
   readonly #options: LeaderOptions;
   readonly #evicted = new EvictedTasks();
   /** IDs of the tasks to retry as soon as the database shows them as pending. */
@@ -118,9 +122,6 @@ export class Leader {
   readonly #timers: NodeJS.Timeout[] = [];
   #closed = false;
   #isRaising = false;
-  #isPublishing = false;
-  /** The JSON of the last value that `#publishCapacity` wrote. */
-  #publishedCapacity: string | undefined;
 
   constructor(options: LeaderOptions) {
     const { replica, store, streams, catalog, limits, metrics, logger, now, clock } = options;
@@ -255,6 +256,7 @@ export class Leader {
       policy: this.policy,
       breaker: fleet.breaker,
       backlog: () => (this.#queue.latest === null ? null : this.#queue.latest?.backlog),
+      pools: () => this.gauges.ofPools(),
       progress: this.progress,
       speeds: this.speeds,
       ownsDatabase,
@@ -262,10 +264,14 @@ export class Leader {
       now,
       clock,
     });
+    this.#capacity = new CapacityPublisher({ ...options, fleet, ownsDatabase });
+    this.#presence = new PresenceMeter({ ...options, heartbeats: this.heartbeats, ownsDatabase });
     this.#admin = new WorkerAdmin({
       replica,
       requests: store.workerRequests,
       status: this.status,
+      capacity: this.#capacity,
+      queue: this.#queue,
       caFingerprint: options.caFingerprint,
       ownsDatabase,
       logger,
@@ -312,7 +318,7 @@ export class Leader {
     // Stop if `close` was called while the database was being claimed. Otherwise nothing would release the timers and
     // subscriptions created below.
     if (this.#closed) return;
-    this.#subscriptions.push(store.onInserted((owners) => this.#onInserted(owners)));
+    this.#subscriptions.push(store.onInserted((lanes) => this.#onInserted(lanes)));
     this.#subscriptions.push(store.onCancelRequested(() => this.#cancellations.wake()));
     // Proposed before the first assignment, so that the first tasks of a new cluster also keep their timings.
     void this.#raiseVersion();
@@ -322,6 +328,7 @@ export class Leader {
     this.#admin.start();
     if (this.#database.isOwned) void this.rollouts.refresh();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
+    this.#every(PRESENCE_SAMPLE_MS, () => this.#presence.sample());
     this.#every(SAMPLE_INTERVAL_MS, () => this.#saturation.sample());
     this.#every(PREEMPTION_INTERVAL_MS, () => {
       if (this.#database.isOwned) void this.#preemptor.run();
@@ -351,7 +358,12 @@ export class Leader {
     for (const timer of this.#timers) clearInterval(timer);
     // Limit the waits below, so that a hung database cannot block shutdown. Task changes that are not yet in the
     // database stay in the replicated state, and the next leader writes them.
-    const stopped = Promise.all([this.scheduler.close(), this.#cancellations.close(), this.#database.stopClaiming()]);
+    const stopped = Promise.all([
+      this.scheduler.close(),
+      this.#cancellations.close(),
+      this.#presence.write(),
+      this.#database.stopClaiming(),
+    ]);
     await Promise.race([stopped, delay(DATABASE_GRACE_MS)]);
     await Promise.race([this.#database.projector.close(DATABASE_GRACE_MS), delay(DATABASE_GRACE_MS * 1.5)]);
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();
@@ -375,16 +387,16 @@ export class Leader {
       this.speeds.discardRunning();
     } else {
       void this.#raiseVersion();
-      void this.#publishCapacity();
+      this.#capacity.refresh();
       this.#monitor.sweep();
     }
   }
 
-  /** Handles PostgreSQL's notification of new tasks. `owners` is undefined if any pending task may be new or changed. */
-  #onInserted(owners: ReadonlySet<string> | undefined): void {
-    if (owners === undefined) this.scheduler.rescan();
-    else for (const owner of owners) this.scheduler.inserted(owner);
-    if (this.#database.isOwned) this.#preemptor.noticeTasks(owners ?? []);
+  /** Handles PostgreSQL's notification of new tasks. `lanes` is undefined if any pending task may be new or changed. */
+  #onInserted(lanes: readonly LaneKey[] | undefined): void {
+    if (lanes === undefined) this.scheduler.rescan();
+    else for (const lane of lanes) this.scheduler.inserted(lane);
+    if (this.#database.isOwned) this.#preemptor.noticeTasks(lanes ?? []);
   }
 
   /** Acts on the events of a committed log entry. One entry can concern thousands of tasks, which are handled together. */
@@ -421,7 +433,7 @@ export class Leader {
         this.#warnOfVersion(event.workerId);
         this.status.recordFreed(event.workerId);
         // Gateways report that the network has no worker until this is stored, so it does not wait for the next tick.
-        if (replica.state.workers.size === 1) void this.#publishCapacity();
+        if (replica.state.workers.size === 1) this.#capacity.refresh();
         if (event.replacedSessionId !== undefined) {
           const replaced = new ZkraftError(
             'worker_id_taken',
@@ -495,6 +507,7 @@ export class Leader {
         if (this.scheduler.isThrottled) this.scheduler.wake();
         break;
       case 'version_raised':
+        for (const id of replica.state.workers.keys()) this.fleet.touch(id);
         this.#cancellations.wake();
         logger.info(
           { state_version: event.to },
@@ -601,14 +614,16 @@ export class Leader {
 
   /** Charges the owner for a lease that ended without a proof. It shares the time so far with the rest of its assignment. */
   #accountForFailure(event: LeaseEnded): void {
-    const { lease, code } = event;
+    const { lease, code, fault } = event;
     // An excused attempt adds nothing to the owner's usage, and costs only the estimate in the fair queue.
     const isExcused = this.#faults.isOwnerExcused(event);
     // After a witness timeout, the worker returns the other tasks, which are excused and so must not take a share.
     const isShared = !isExcused && failureRuleOf(code).deadline !== 'witness';
     const elapsedMs = this.speeds.meter(lease, this.#options.now(), isShared ? Number.POSITIVE_INFINITY : 1);
     this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);
-    if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
+    const provingMs = isExcused ? 0 : (elapsedMs ?? 0);
+    const hasFailed = fault !== undefined && code !== 'shutting_down';
+    this.#database.projector.charge(lease.taskId, { workerId: lease.workerId, provingMs, hasFailed });
   }
 
   #expectationOf(lease: LeaseRef, circuit: ScheduledVersion): Expectation {
@@ -649,7 +664,9 @@ export class Leader {
     this.status.recordProof(last.workerId, circuitDigest, completions.length);
     this.progress.recordProof(last.workerId, circuitDigest);
     this.speeds.completed(last, circuitDigest, isAssignmentOver, elapsedMs, nowMs, circuitOwner, completions.length);
-    metrics.timeEach('coordinator_task_seconds', elapsedMs, completions.length);
+    metrics.timeEach('coordinator_task_seconds', elapsedMs, completions.length, {
+      circuit: catalog.labelOf(circuitDigest),
+    });
     for (const { lease } of completions) {
       const task = this.#taskOf(lease);
       this.leases.end(lease);
@@ -673,37 +690,9 @@ export class Leader {
     this.#isRaising = false;
   }
 
-  /**
-   * Writes to the database, for each pool of workers and each task kind, the most memory that any one eligible worker
-   * offers. Gateways use these values to report why a task is waiting.
-   */
-  async #publishCapacity(): Promise<void> {
-    if (this.#isPublishing || !this.#database.isOwned) return;
-    const { replica, store, logger } = this.#options;
-    const capacity: Record<string, number> = {};
-    for (const { taskKinds, memoryBytes, owners = [undefined] } of this.fleet.eligible()) {
-      for (const owner of owners) {
-        for (const kind of TASK_KINDS) {
-          const key = capacityKey(kind, owner);
-          if (taskKinds.includes(kind)) capacity[key] = Math.max(capacity[key] ?? 0, memoryBytes);
-        }
-      }
-    }
-    if (JSON.stringify(capacity) === this.#publishedCapacity) return;
-    this.#isPublishing = true;
-    try {
-      await store.publishCapacity(replica.status().clusterId, capacity);
-      this.#publishedCapacity = JSON.stringify(capacity);
-    } catch (error) {
-      logger.debug({ err: error }, 'could not store the capacity of the workers; will retry');
-    }
-    this.#isPublishing = false;
-  }
-
   async #cleanUp(): Promise<void> {
     if (!this.#database.isOwned) return;
-    // Make the next `#publishCapacity` call write again, in case the database was restored from a backup.
-    this.#publishedCapacity = undefined;
+    this.#capacity.forget();
     await this.#database.recheck();
   }
 }

@@ -54,7 +54,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Estimated workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute, for each worker pool of the Helm chart. The series of the pools are experimental. The empty label stands for all other shared workers. While the leader or the database limits the rate, pending proofs of under 10 s add no workers to a busy pool. Absent when coordinator_queue_depth is.',
+    help: 'Estimated workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute, for each pool. The empty label stands for the shared workers outside all pools. A task counts for one pool only. While the leader or the database limits the rate, pending proofs of under 10 s add no workers to a busy pool. Absent when coordinator_queue_depth is.',
     labels: ['pool'],
   },
   coordinator_state_version: {
@@ -80,11 +80,13 @@ export const COORDINATOR_METRICS = {
   coordinator_queue_wait_seconds: {
     type: 'histogram',
     help: 'Time from the submission of a task to its first assignment to a worker.',
+    labels: ['circuit'],
     buckets: WORK_SECONDS,
   },
   coordinator_task_seconds: {
     type: 'histogram',
     help: 'Time from the assignment of a task until the leader accepted its proof. A change of leader restarts the measurement.',
+    labels: ['circuit'],
     buckets: WORK_SECONDS,
   },
   coordinator_verify_seconds: {
@@ -124,7 +126,7 @@ export const COORDINATOR_METRICS = {
   coordinator_ejections_total: { type: 'counter', help: 'Ejections of workers by the circuit breaker.' },
   coordinator_proofs_total: {
     type: 'counter',
-    help: 'Proofs accepted, by circuit and backend.',
+    help: 'Proofs accepted, by circuit and backend. In every metric, a registered circuit counts as other unless metrics.circuits lists it.',
     labels: ['circuit', 'backend'],
   },
   coordinator_bad_proofs_total: { type: 'counter', help: 'Proofs rejected as invalid or malformed.' },

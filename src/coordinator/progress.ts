@@ -6,6 +6,7 @@ import { FairCache, ZkraftError } from '../common/index.ts';
 import {
   type FailedAttempts,
   type LeaderStep,
+  laneName,
   type PendingCount,
   readyFromStart,
   type SchedulingStore,
@@ -52,7 +53,7 @@ const RECENT_MS = 300_000;
 const OUTLAST_MS = 5_000;
 /** Shortest time after which an attempt that has not started is reported. */
 const UNSTARTED_MS = 60_000;
-/** Limit on the owners whose next tasks a check reads, and on each published list. */
+/** Limit on the lanes whose next tasks a check reads, and on each published list. */
 const SAMPLE_MAX = 16;
 /** The key of the streak that covers all circuits. The key of any other streak is the digest of its circuit. */
 const NETWORK = '';
@@ -171,6 +172,7 @@ export class ProgressMonitor {
       unstarted: this.#findUnstarted(),
       unschedulable: unschedulable.slice(0, SAMPLE_MAX).map((count) => ({
         circuit: { id: this.#circuitOf(count.circuitDigest).id, owner: count.owner },
+        ...(count.pool !== undefined && { pool: count.pool }),
         needed_bytes: workers.some((view) => mayServe(view, count)) ? count.bytes : null,
       })),
     };
@@ -188,13 +190,18 @@ export class ProgressMonitor {
     return { ...view, spareFor: undefined, freeSlots: isIdle ? view.freeSlots : 0 };
   }
 
-  /** Asks the policy about the next tasks of some owners. Makes no query unless a slot has stayed free. */
+  /** Asks the policy about the next tasks of some lanes. Makes no query unless a slot has stayed free. */
   async #findUnassigned(runnable: readonly PendingCount[], all: readonly PendingCount[], workers: WorkerView[]) {
     const { replica, store, catalog, policy, scheduler, now, wallNow } = this.#options;
-    const owners = [...new Set(runnable.map(({ owner }) => owner))].filter((owner) => scheduler.hasRoom(owner));
+    const lanes = new Map(
+      runnable.filter(({ owner }) => scheduler.hasRoom(owner)).map((lane) => [laneName(lane), lane]),
+    );
     const others = new Set(all.map(({ circuitDigest }) => circuitDigest));
     for (const { circuitDigest } of runnable) others.delete(circuitDigest);
-    const levels = owners.sort().slice(0, SAMPLE_MAX).flatMap(readyFromStart);
+    const levels = [...lanes.keys()]
+      .sort()
+      .slice(0, SAMPLE_MAX)
+      .flatMap((name) => readyFromStart(lanes.get(name) as PendingCount));
     const filter = { nowMs: wallNow(), exceptCircuits: [...others], exceptUnconfirmed: true };
     const rows = levels.length === 0 ? [] : await store.readyTasks(levels, 1, filter);
     const before = this.#unassigned;

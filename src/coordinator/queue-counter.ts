@@ -9,7 +9,7 @@ import type { ProgressMonitor } from './progress.ts';
 import type { QueuedWork, WorkerSpeeds } from './scheduler/index.ts';
 
 export interface QueueCounterOptions {
-  readonly store: Pick<SchedulingStore, 'countPending'>;
+  readonly store: Pick<SchedulingStore, 'countPending' | 'pools'>;
   readonly catalog: CircuitCatalog;
   readonly speeds: WorkerSpeeds;
   readonly progress: ProgressMonitor;
@@ -25,6 +25,8 @@ export interface QueueCount {
   /** The pending tasks that more workers could prove. */
   readonly work: readonly QueuedWork[];
   readonly backlog: Backlog;
+  /** All pools by name, each with the number of pending tasks that name it. */
+  readonly pools: ReadonlyMap<string, number>;
 }
 
 /** A count of a long queue is expensive, so the pause after a count is this multiple of its duration. */
@@ -55,7 +57,7 @@ export class QueueCounter {
     const pauseMsMax = Math.min(PAUSE_MS_MAX, limits['coordinator.cleanup_interval']);
     while (!this.#closed) {
       const startMs = now();
-      await this.#count(startMs);
+      await this.count();
       const pauseMs = Math.max(PAUSE_MS_MIN, PAUSE_FACTOR * (now() - startMs));
       await sleep(Math.min(pauseMs, pauseMsMax), undefined, { ref: false });
     }
@@ -65,16 +67,21 @@ export class QueueCounter {
     this.#closed = true;
   }
 
-  async #count(startMs: number): Promise<void> {
-    const { store, catalog, progress, logger } = this.#options;
+  /** Counts once. Never rejects. */
+  async count(): Promise<void> {
+    const { store, catalog, progress, logger, now } = this.#options;
+    const startMs = now();
     try {
       const pending = await store.countPending();
+      const pools = new Map((await store.pools.names()).map((name) => [name, 0]));
+      for (const { pool, tasks } of pending) if (pool !== undefined) pools.set(pool, (pools.get(pool) ?? 0) + tasks);
       const digests = new Set(pending.map(({ circuitDigest }) => circuitDigest));
       await catalog.refresh([...digests]);
       this.#latest = {
         depth: pending.reduce((sum, { tasks }) => sum + tasks, 0),
         work: this.#workOf(pending),
         backlog: new Backlog(pending, catalog, startMs),
+        pools,
       };
       // The count remains valid if the check fails.
       const checkError = await progress.check(pending).catch(ZkraftError.from);
@@ -94,11 +101,11 @@ export class QueueCounter {
   #workOf(pending: readonly PendingCount[]): QueuedWork[] {
     const { catalog, speeds } = this.#options;
     const work: QueuedWork[] = [];
-    for (const { circuitDigest, tasks, owner, isDedicated } of pending) {
+    for (const { circuitDigest, tasks, owner, pool, isDedicated } of pending) {
       const circuit = catalog.cached(circuitDigest);
       const canBeProved = circuit !== undefined && !circuit.isSuspended;
       if (canBeProved)
-        work.push({ owner, isDedicated, tasks, cost: circuit.cost, proofMs: speeds.estimateMs(circuit) });
+        work.push({ owner, pool, isDedicated, tasks, cost: circuit.cost, proofMs: speeds.estimateMs(circuit) });
     }
     return work;
   }

@@ -3,6 +3,7 @@
  *
  * The requests come from the database (src/store/circuits/preloads.ts), and travel in the responses to heartbeats. A
  * worker gets a request only if it holds a version of the same circuit, and may receive the tasks of the circuit's owner.
+ * If the circuit has a pool, the worker must also belong to it.
  * None of this affects scheduling, and a new leader rebuilds it from the next heartbeats.
  */
 import { fromHex, type Logger, toHex } from '../common/index.ts';
@@ -121,8 +122,8 @@ export class Rollouts {
     if (this.#rollouts.length === 0 || !fleet.isEligible(worker)) return [];
     const { cachedCircuits, loadedCircuits } = fleet.circuitsOf(worker);
     const held = new Set([...cachedCircuits, ...loadedCircuits].flatMap((digest) => this.#byVersion.get(digest) ?? []));
-    const isPermitted = ({ circuit: { owner }, isDedicated }: Rollout): boolean =>
-      owner === undefined || mayServe(worker, { owner, isDedicated });
+    const isPermitted = ({ circuit: { owner }, isDedicated, pool = worker.pool }: Rollout): boolean =>
+      owner === undefined || mayServe(worker, { owner, isDedicated, pool });
     return (mayHoldAny ? this.#rollouts : [...held]).filter(isPermitted);
   }
 

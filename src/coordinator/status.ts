@@ -16,7 +16,14 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import { provingFiles } from '../prover/internal.ts';
-import type { DatabaseClock, PublishedStatus, ServiceReport, StatusStore, WorkerStatus } from '../store/index.ts';
+import type {
+  DatabaseClock,
+  PoolStatus,
+  PublishedStatus,
+  ServiceReport,
+  StatusStore,
+  WorkerStatus,
+} from '../store/index.ts';
 import { BackendProblems } from './backend-problems.ts';
 import type { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
@@ -47,6 +54,7 @@ export interface StatusPublisherOptions {
   readonly breaker: Pick<CircuitBreaker, 'ejectionsOf' | 'stateOf'>;
   /** Returns the last count of the pending tasks: undefined before the first, and null if the count failed. */
   readonly backlog: () => Backlog | null | undefined;
+  readonly pools: () => PoolStatus[];
   readonly progress: Pick<ProgressMonitor, 'symptoms' | 'restart'>;
   readonly store: StatusStore;
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
@@ -298,6 +306,7 @@ export class StatusPublisher {
         ...(link?.problem && { link_problem: link.problem }),
       })),
       workers: this.describeWorkers([...present.slice(0, WORKERS_MAX), ...lastEnded]),
+      pools: this.#options.pools(),
       worker_count: ids.length,
       ended_count: ends.size,
       recent_deaths: summarizeDeaths(this.#deathsByWorker(), new Set(ids)),
@@ -454,6 +463,8 @@ export class StatusPublisher {
       slots: lastKnown?.slots ?? 0,
       owners: joined?.limits?.owners?.slice() ?? null,
       slots_max: joined?.limits?.slots ?? null,
+      pool: joined?.limits?.pool ?? null,
+      pool_only: joined?.limits?.isPoolOnly === true,
       used: loadOf(state, workerId),
       proofs_last_minute: recent.reduce((sum, [, proofs]) => sum + proofs, 0),
       speed:

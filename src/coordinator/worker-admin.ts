@@ -1,6 +1,6 @@
 /**
- * Handles administrators' requests to invite, inspect, drain, quarantine, release and revoke workers. Gateways authorize
- * the requests and store them in the database, where the leader claims them (src/store/admin/worker-requests.ts).
+ * Handles administrators' requests to invite, inspect, drain, quarantine, release and revoke workers, and to remove pools.
+ * Gateways authorize the requests and store them in the database, where the leader claims them (src/store/admin/worker-requests.ts).
  *
  * Changes are committed to the Raft log before the response, so they survive failover and re-registration.
  */
@@ -26,6 +26,8 @@ import {
   type WorkerRequestQueue,
   type WorkerResponse,
 } from '../store/index.ts';
+import type { CapacityPublisher } from './capacity.ts';
+import type { QueueCounter } from './queue-counter.ts';
 import type { Replica } from './replica.ts';
 import {
   type CommandBody,
@@ -33,6 +35,7 @@ import {
   type Invitation,
   isObsolete,
   isQuarantined,
+  POOLS_VERSION,
   STANDINGS_MAX,
   type StateEvent,
   tasksOf,
@@ -43,6 +46,8 @@ export interface WorkerAdminOptions {
   readonly replica: Replica;
   readonly requests: WorkerRequestQueue;
   readonly status: Pick<StatusPublisher, 'describeWorker' | 'describeWorkers' | 'conditionOf' | 'usageOf' | 'publish'>;
+  readonly capacity: Pick<CapacityPublisher, 'publish' | 'removePool'>;
+  readonly queue: Pick<QueueCounter, 'count'>;
   /** Fingerprint of the root CA of the coordinators' certificates. Undefined if there is no worker CA. */
   readonly caFingerprint: string | undefined;
   readonly ownsDatabase: () => boolean;
@@ -143,7 +148,22 @@ export class WorkerAdmin {
         .filter(([, invitation]) => !isObsolete(invitation, this.#options.clock.wallNow()))
         .map(([secretHash, invitation]) => this.#describe(secretHash, invitation)),
     uninvite: ({ invitationId: id }) => this.#uninvite(id),
+    remove_pool: async ({ name }) => {
+      await this.#options.capacity.removePool(name);
+      this.#options.logger.info({ pool: name }, 'pool removed');
+      await this.#publishPools();
+      return null;
+    },
   };
+
+  /** Makes submissions, the metrics and the cluster's status follow a change of the pools, before the response is sent. */
+  async #publishPools(): Promise<void> {
+    const { capacity, queue, status, logger } = this.#options;
+    // The change is already made, and the leader repeats the publication by itself.
+    await capacity.publish().catch((err) => logger.warn({ err }, 'could not store the pools; will retry'));
+    await queue.count();
+    await status.publish();
+  }
 
   /** Commits a command. A rejection tells the administrator whether the command can still take effect. */
   async #commit(command: CommandBody): Promise<readonly StateEvent[]> {
@@ -237,6 +257,11 @@ export class WorkerAdmin {
         { remedy: 'set coordinator.worker_ca_cert_file, or use a cluster from zkraft cluster up' },
       );
     }
+    if (limits?.pool !== undefined && replica.state.version < POOLS_VERSION) {
+      throw new ZkraftError('upgrade_pending', 'workers cannot join a pool until every coordinator runs this release', {
+        remedy: 'upgrade or remove the remaining coordinators',
+      });
+    }
     const advertised = (replica.status().clientAddresses ?? []).filter(isConnectable);
     const addresses = args.addresses.length > 0 ? [...args.addresses] : advertised;
     if (addresses.length === 0 || addresses.length > JOIN_ADDRESSES_MAX || !addresses.every(isConnectable)) {
@@ -258,7 +283,8 @@ export class WorkerAdmin {
       });
     }
     const invitation = this.#describe(secretHash, created);
-    logger.info({ invitation: invitation.id, uses, pool: pool?.name, ...limits }, 'invitation created');
+    logger.info({ invitation: invitation.id, uses, ...limits }, 'invitation created');
+    if (limits?.pool !== undefined) await this.#publishPools();
     return { invitation, caFingerprint, addresses, serverNames };
   }
 
@@ -285,7 +311,9 @@ export class WorkerAdmin {
       quarantined: isQuarantined(this.#options.replica.state, invitationName(secretHash)),
       owners: limits?.owners?.slice() ?? null,
       slots: limits?.slots ?? null,
-      pool: pool?.name ?? null,
+      pool: limits?.pool ?? pool?.name ?? null,
+      pool_only: limits?.isPoolOnly === true,
+      from_chart: pool !== undefined,
       expires_at: expiresAtMs === null ? null : new Date(expiresAtMs).toISOString(),
     };
   }

@@ -458,8 +458,8 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
   const problem = { code: 'no_worker', severity: 'warning', detail, ...(release ?? add) } as const;
   const none = { code: 'no_worker', severity: 'error', summary: 'No worker is available' } as const;
   if (capacity.length === 0) return { ...(backendProblem(status, 'test_failed') ?? problem), ...none };
-  if (capacity.every((key) => key.includes('/'))) {
-    const detail = "Every available worker is limited to certain owners, so other owners' tasks wait.";
+  if (capacity.every((key) => /[/@]/.test(key))) {
+    const detail = 'Every available worker is limited to certain owners or to its pool, so other tasks wait.';
     return { ...problem, summary: 'No shared worker is available', detail };
   }
   return undefined;
@@ -602,17 +602,19 @@ function progressProblems(symptoms: Symptoms): Problem[] {
     });
   }
   if (unschedulable.length > 0) {
-    const needs = unschedulable.map(({ circuit, needed_bytes: bytes }) => {
-      if (bytes === null) return `${circuitText(circuit)} (no worker serves that owner)`;
+    const needs = unschedulable.map(({ circuit, pool, needed_bytes: bytes }) => {
+      const worker = pool === undefined ? 'worker' : `worker of the pool ${pool}`;
+      if (bytes === null) return `${circuitText(circuit)} (no ${worker} serves that owner)`;
       const mib = Math.ceil(bytes / 2 ** 20);
-      return `${circuitText(circuit)} (no worker offers the ${mib} MiB of memory that they need)`;
+      return `${circuitText(circuit)} (no ${worker} offers the ${mib} MiB of memory that they need)`;
     });
     problems.push({
       code: 'tasks_unschedulable',
       severity: 'warning',
       summary: 'Some tasks have no suitable worker',
       detail: `Tasks are waiting for ${listOf(needs)}.`,
-      remedy: 'Start a worker whose invitation covers the owner, and whose worker.memory_mb is large enough.',
+      remedy:
+        'Start a worker whose invitation covers the owner and the pool, and whose worker.memory_mb is large enough.',
     });
   }
   return problems;

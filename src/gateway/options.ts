@@ -5,6 +5,7 @@ import { isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/internal.ts';
 import type {
+  AccountStore,
   ApiKeyStore,
   AuditLog,
   BatchStore,
@@ -12,6 +13,7 @@ import type {
   NetworkArtifacts,
   NotificationStore,
   OwnerStore,
+  PoolStore,
   Store,
   StoreClock,
   StoreHealth,
@@ -31,6 +33,8 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly batches: BatchStore;
   readonly health: StoreHealth & StoreClock & Pick<Store, 'isEmbedded' | 'trySubmission'>;
   readonly monitoring: MonitoringStore;
+  readonly accounts: AccountStore;
+  readonly pools: PoolStore;
   readonly keys: ApiKeyStore;
   readonly audit: AuditLog;
   readonly workerRequests: WorkerRequestStore;

@@ -17,7 +17,11 @@ export function readTimeRange(query: TimeQuery): Record<'createdAfter' | 'create
   return { createdAfter, createdBefore };
 }
 
-function readTime(query: TimeQuery, field: keyof TimeQuery): Date | undefined {
+/** Returns the time in a field of a query, if it is given. Throws `invalid_request` if it is malformed. */
+export function readTime<Field extends string>(
+  query: { readonly [Name in Field]?: string },
+  field: Field,
+): Date | undefined {
   const text = query[field];
   if (text === undefined) return undefined;
   const time = parseTime(text);

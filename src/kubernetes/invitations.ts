@@ -19,6 +19,8 @@ export interface ChartPool {
   readonly replicasMax: number;
   /** Empty for shared workers. */
   readonly owners: readonly string[];
+  /** Absent unless the workers take only the tasks that name the pool. */
+  readonly poolOnly?: true;
 }
 
 const MIB = 2 ** 20;
@@ -26,7 +28,7 @@ const MIB = 2 ** 20;
 /**
  * Invites each pool whose description has changed, or whose invitation the leader does not have. Cancels a pool's earlier
  * invitations once their last worker has left, and those of a removed pool at once, because the leader would go on counting
- * tasks for it. Rejects with the errors of `leader` and `secrets`.
+ * tasks for it. Leaves the operator's invitations alone, also those for the same pools. Rejects with the errors of `leader` and `secrets`.
  */
 export async function reconcileInvitations(
   pools: readonly ChartPool[],
@@ -35,10 +37,10 @@ export async function reconcileInvitations(
   logger: Logger,
 ): Promise<void> {
   const audit = (target: string) => ({ actor: 'helm', requestId: randomUUID(), target });
-  const listed = await leader.send('invitations', {});
+  const listed = (await leader.send('invitations', {})).filter(({ from_chart }) => from_chart);
   const current = new Set<string | undefined>();
   for (const chartPool of pools) {
-    const { name, secret: secretName, key, threads, memoryMiB, offerMiB, replicasMax, owners } = chartPool;
+    const { name, secret: secretName, key, threads, memoryMiB, offerMiB, replicasMax, owners, poolOnly } = chartPool;
     const stored = await secrets.read(secretName);
     const description = JSON.stringify(chartPool);
     // The leader takes a pool's size from its newest invitation.
@@ -49,7 +51,7 @@ export async function reconcileInvitations(
     }
     const { secret, secretHash } = newJoinSecret();
     const memoryBytes = offeredMemoryBytes(offerMiB * MIB, threads, { memoryBytes: memoryMiB * MIB });
-    const limits = owners.length > 0 ? { owners } : {};
+    const limits = { pool: name, ...(owners.length > 0 && { owners }), ...(poolOnly && { isPoolOnly: true }) };
     const { invitation, ...endpoints } = await leader.send(
       'invite',
       {
@@ -63,7 +65,7 @@ export async function reconcileInvitations(
         limits,
         pool: { name, slots: threads, memoryBytes, workersMax: replicasMax },
       },
-      { ...audit(invitationId(secretHash)), detail: { pool: name, ...limits } },
+      { ...audit(invitationId(secretHash)), detail: { pool: name, owners: limits.owners, pool_only: poolOnly } },
     );
     const token = encodeJoinToken({ secret, ...endpoints });
     try {
@@ -76,7 +78,7 @@ export async function reconcileInvitations(
     logger.info({ pool: name, invitation: invitation.id }, 'invited a worker pool');
   }
   for (const { id, pool, workers } of listed) {
-    if (pool === null || current.has(id) || (workers !== 0 && pools.some(({ name }) => name === pool))) continue;
+    if (current.has(id) || (workers !== 0 && pools.some(({ name }) => name === pool))) continue;
     await leader.send('uninvite', { invitationId: id }, audit(id));
     logger.info({ pool, invitation: id }, 'cancelled an earlier invitation');
   }

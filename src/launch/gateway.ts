@@ -43,6 +43,8 @@ export async function launchGateway(
     monitoring: dependencies.store.monitoring,
     keys: dependencies.store.keys,
     audit: dependencies.store.audit,
+    accounts: dependencies.store.accounts,
+    pools: dependencies.store.pools,
     workerRequests: dependencies.store.workerRequests,
     artifacts: dependencies.store.artifacts,
     keyProvider: dependencies.keyProvider,

@@ -1,5 +1,6 @@
 /** PostgreSQL storage for tasks, trees, circuits, notifications, API keys and the audit log. See README.md. */
-export type { InvitationStatus, WorkerStatus } from '../api/workers.ts';
+export type { InvitationStatus, PoolStatus, WorkerStatus } from '../api/workers.ts';
+export type { AccountStore, Presence } from './admin/accounts.ts';
 export {
   ANONYMOUS_OWNER,
   type ApiKeyRow,
@@ -11,6 +12,7 @@ export {
 export type { AuditLog } from './admin/audit-log.ts';
 export type { MonitoringStore, StatusStore, SubmissionRow } from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerStore } from './admin/owners.ts';
+export { type OwnerPools, type PoolStore, poolNotFound, type StoredPool } from './admin/pools.ts';
 export { type Pruned, prune } from './admin/prune.ts';
 export type * from './admin/status.ts';
 export * from './admin/worker-requests.ts';
@@ -58,7 +60,14 @@ export {
 export { type BatchRow, type BatchStore, CHAIN_LINKS_MAX, type ItemResult } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
 export type { ListPosition } from './tasks/lists.ts';
-export { type ReadyFilter, type ReadyKey, type ReadyTask, readyFromStart } from './tasks/ready.ts';
+export {
+  type LaneKey,
+  laneName,
+  type ReadyFilter,
+  type ReadyKey,
+  type ReadyTask,
+  readyFromStart,
+} from './tasks/ready.ts';
 export type { TaskEvent, TaskRow, TaskSummary } from './tasks/rows.ts';
 export {
   type CancelRequest,
@@ -68,7 +77,7 @@ export {
   type PendingCount,
   PROJECTION_CONNECTION,
   PROJECTION_ROWS_MAX,
-  type ReadyOwners,
+  type ReadyLanes,
   readCluster,
   type SchedulingStore,
   type TaskProjection,

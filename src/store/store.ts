@@ -6,10 +6,12 @@ import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../config/index.ts';
 import type { ArtifactStore } from '../prover/internal.ts';
+import { AccountStore } from './admin/accounts.ts';
 import { ApiKeyStore } from './admin/api-keys.ts';
 import { AuditLog } from './admin/audit-log.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
 import { OwnerStore } from './admin/owners.ts';
+import { PoolStore } from './admin/pools.ts';
 import { WorkerRequestStore } from './admin/worker-requests.ts';
 import { Objects, PgBlobStore, S3Bucket, type S3Options, UploadStore } from './circuits/blobs/index.ts';
 import { RegistrationStore } from './circuits/registrations.ts';
@@ -98,6 +100,8 @@ export interface Store {
   readonly keys: ApiKeyStore;
   readonly audit: AuditLog;
   readonly owners: OwnerStore;
+  readonly accounts: AccountStore;
+  readonly pools: PoolStore;
   readonly uploads: UploadStore;
   readonly notifications: NotificationStore;
   readonly monitoring: MonitoringStore;
@@ -168,6 +172,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const control = new TaskControl(database);
   const successors = new TaskSuccessors(database, keyring);
   const monitoring = new MonitoringStore(database, keyring);
+  const pools = new PoolStore(database);
   const workerRequests = new WorkerRequestStore(database, listener);
   const singleConnection = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
   // A leader writes task changes in a dedicated connection, which opens on first use. The next leader can find that
@@ -204,6 +209,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
       keyring,
       circuits,
       monitoring,
+      pools,
       workerRequests,
       listener,
       logger,
@@ -220,6 +226,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     keys: new ApiKeyStore(database),
     audit: new AuditLog(database),
     owners: new OwnerStore(database),
+    accounts: new AccountStore(database),
+    pools,
     uploads: new UploadStore(database, objects, blobs),
     notifications: {
       events: new EventStore(database, listener),

@@ -43,6 +43,7 @@ function textOf(workers: ClusterWorker[], problems: Problem[] = []): string {
       queue: isStale ? null : { pending: 0, running: 0 },
     },
     cluster: {
+      pools: [],
       ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: isStale, members: [] },
       ...{ workers, worker_count: workers.length, failures_tolerated: 0 },
       ended_count: workers.filter(({ ended_at }) => ended_at !== null).length,

@@ -21,6 +21,7 @@ const pool = (name: string, more: Partial<Pool> = {}): Pool => ({
   slots: 4,
   memoryBytes: 100,
   workersMax: 100,
+  offers: [{ pool: name }],
   ...more,
 });
 const worker = (name: string, assignments: number, more: Partial<PresentWorker> = {}): PresentWorker => ({
@@ -81,7 +82,10 @@ describe('estimateDemand', () => {
   });
 
   it("an owner's tasks fill its own pool first, and a dedicated owner's never go to another", () => {
-    const pools = [pool('shared'), pool('acme', { owners: ['acme'], workersMax: 1, memoryBytes: 500 })];
+    const pools = [
+      pool('shared'),
+      pool('acme', { offers: [{ pool: 'acme', owners: ['acme'] }], workersMax: 1, memoryBytes: 500 }),
+    ];
     assert.deepEqual(wanted([queued(12)], pools), { shared: 3 });
     assert.deepEqual(wanted([queued(12, { owner: 'acme' })], pools), { acme: 1, shared: 2 });
     assert.deepEqual(wanted([queued(12, { owner: 'acme', isDedicated: true })], pools), { acme: 3 });
@@ -93,6 +97,20 @@ describe('estimateDemand', () => {
     assert.deepEqual(wanted(queue, pools), { a: 1, rest: 2 });
     assert.deepEqual(wanted(queue, pools, [worker(NO_POOL, 0)]), { a: 1 });
     assert.equal(estimateDemand(queue, pools, [worker(NO_POOL, 0)]).queuedMs, 60_000);
+  });
+
+  it('a task that names a pool counts only for that pool, and a pool that takes no others counts only those', () => {
+    const pools = [pool('cpu'), pool('gpu', { offers: [{ pool: 'gpu', isPoolOnly: true }], workersMax: 1 })];
+    assert.deepEqual(wanted([queued(12, { pool: 'gpu' })], pools), { gpu: 3 });
+    assert.deepEqual(wanted([queued(800)], pools), { cpu: 200 });
+    assert.deepEqual(wanted([queued(12, { pool: 'gpu', isDedicated: true })], pools), {});
+  });
+
+  it('a pool that is not autoscaled counts the tasks without a pool only if no other worker could run them', () => {
+    const offers = [{ pool: 'acme', owners: ['acme'] }];
+    const pools = [pool('acme', { offers, workersMax: 0 }), pool('gpu', { workersMax: 0 })];
+    assert.deepEqual(wanted([queued(4), queued(4, { owner: 'acme' })], pools), { rest: 8 });
+    assert.deepEqual(wanted([queued(4, { owner: 'acme', isDedicated: true })], pools), { acme: 1 });
   });
 
   it('fractions that add up to a whole number ask for no further worker', () => {

@@ -70,7 +70,7 @@ describe('fair queuing', () => {
 
   test('an owner whose tasks cannot use the free slots earns only a limited credit', () => {
     const queue = new FairQueue();
-    const [stuck, busy] = [queue.activate('stuck'), queue.activate('busy')];
+    const [stuck, busy] = [queue.activate({ owner: 'stuck' }).account, queue.activate({ owner: 'busy' }).account];
     queue.charge(busy, 1_000_000);
     queue.setAside(stuck);
     queue.serve(busy);
@@ -80,11 +80,11 @@ describe('fair queuing', () => {
 
   test('an owner that is set aside keeps its turn after a large estimate was refunded', () => {
     const queue = new FairQueue();
-    const busy = queue.activate('busy');
+    const busy = queue.activate({ owner: 'busy' }).account;
     queue.chargeTasks(busy, [{ id: 'cancelled' }], 1_000_000);
     queue.serve(busy);
     queue.settle('cancelled', 0);
-    const waiting = queue.activate('waiting');
+    const waiting = queue.activate({ owner: 'waiting' }).account;
     queue.setAside(waiting);
     queue.charge(busy, 2_000);
     queue.endPass();

@@ -12,14 +12,16 @@ import type {
   CancelRequest,
   ClusterRow,
   Expiries,
+  LaneKey,
   LeasedTask,
   PreloadRequest,
   ReadyFilter,
   ReadyKey,
-  ReadyOwners,
+  ReadyLanes,
   ReadyTask,
   ScheduledVersion,
   SchedulingStore,
+  StoredPool,
   TaskEvent,
   TaskProjection,
   WorkerAction,
@@ -29,6 +31,7 @@ import type {
   WorkerResponse,
   WorkerResult,
 } from '../../src/store/index.ts';
+import { laneName } from '../../src/store/index.ts';
 
 export interface FakeRow extends ReadyTask {
   /** The private input. Undefined simulates a missing or corrupt input. */
@@ -108,14 +111,14 @@ export class FakeStore implements SchedulingStore {
   /** Number of calls to `claimCluster`. */
   claims = 0;
   #claims: Promise<void> | undefined;
-  /** Number of calls to `readyTasks` and `readyOwners`. */
+  /** Number of calls to `readyTasks` and `readyLanes`. */
   reads = 0;
   /** The events of each task, by log index and kind. */
   readonly #events = new Map<string, Map<string, TaskEvent>>();
   /** The owners that have dedicated workers. */
   readonly dedicated = new Set<string>();
   readonly weights = new Map<string, number>();
-  readonly #listeners = new Set<(owners: ReadonlySet<string> | undefined) => void>();
+  readonly #listeners = new Set<Parameters<SchedulingStore['onInserted']>[0]>();
   readonly #cancelListeners = new Set<() => void>();
   /** Circuit versions by digest, in addition to the circuits that are pinned in `artifacts`. */
   readonly versions = new Map<string, ScheduledVersion>();
@@ -152,10 +155,24 @@ export class FakeStore implements SchedulingStore {
 
   capacity: Readonly<Record<string, number>> = {};
 
-  async publishCapacity(_clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
+  async publishCapacity(
+    _clusterId: string,
+    capacity: Readonly<Record<string, number>>,
+    pools: readonly StoredPool[],
+  ): Promise<void> {
     this.capacity = capacity;
+    for (const pool of pools) this.storedPools.set(pool.name, pool);
     await this.#roundTrip();
   }
+
+  readonly storedPools = new Map<string, StoredPool>();
+  readonly pools = {
+    names: async () => [...this.storedPools.keys()].sort(),
+    remove: async (name: string) => this.storedPools.delete(name),
+  };
+
+  async addPresence(): Promise<void> {}
+  async mergeWorkers(): Promise<void> {}
 
   insert(task: Partial<FakeRow> & Pick<FakeRow, 'circuitDigest'>): FakeRow {
     const row: FakeRow = {
@@ -185,7 +202,7 @@ export class FakeStore implements SchedulingStore {
       ...task,
     };
     this.rows.set(row.id, row);
-    setImmediate(() => this.notify(new Set([row.owner])));
+    setImmediate(() => this.notify([row]));
     return row;
   }
 
@@ -237,8 +254,8 @@ export class FakeStore implements SchedulingStore {
     return [...(this.#events.get(id)?.values() ?? [])].sort((a, b) => a.logIndex - b.logIndex);
   }
 
-  notify(owners?: ReadonlySet<string>): void {
-    for (const listener of this.#listeners) listener(owners);
+  notify(lanes?: readonly LaneKey[]): void {
+    for (const listener of this.#listeners) listener(lanes);
   }
 
   row(id: string): FakeRow {
@@ -268,7 +285,7 @@ export class FakeStore implements SchedulingStore {
       .toSorted((a, b) => b.priority - a.priority)
       .flatMap((key) =>
         ready
-          .filter((row) => row.owner === key.owner && row.priority === key.priority && byKey(row, key) > 0)
+          .filter((row) => laneName(row) === laneName(key) && row.priority === key.priority && byKey(row, key) > 0)
           .slice(0, limit),
       )
       .map((row) => ({ ...row, isDedicated: this.dedicated.has(row.owner) }));
@@ -276,13 +293,11 @@ export class FakeStore implements SchedulingStore {
     return page;
   }
 
-  async readyOwners(): Promise<ReadyOwners> {
+  async readyLanes(): Promise<ReadyLanes> {
     await this.#roundTrip();
     this.reads += 1;
-    const owners = new Set(
-      [...this.rows.values()].flatMap(({ status, owner }) => (status === 'pending' ? [owner] : [])),
-    );
-    return { owners: [...owners], weights: this.weights };
+    const pending = [...this.rows.values()].filter(({ status }) => status === 'pending');
+    return { lanes: [...new Map(pending.map((row) => [laneName(row), row])).values()], weights: this.weights };
   }
 
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
@@ -315,7 +330,7 @@ export class FakeStore implements SchedulingStore {
     if (this.keyError !== undefined) throw new ZkraftError(this.keyError, 'set encryption.key');
   }
 
-  onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
+  onInserted(listener: (lanes: readonly LaneKey[] | undefined) => void): () => void {
     this.#listeners.add(listener);
     return () => {
       this.#listeners.delete(listener);
@@ -379,8 +394,9 @@ export class FakeStore implements SchedulingStore {
     await this.#roundTrip();
     return [...this.rows.values()]
       .filter(({ status }) => status === 'pending')
-      .map(({ owner, circuitDigest, createdAt }) => ({
+      .map(({ owner, pool, circuitDigest, createdAt }) => ({
         owner,
+        pool,
         circuitDigest,
         isDedicated: this.dedicated.has(owner),
         tasks: 1,

@@ -610,7 +610,8 @@ describe('ephemeral invitations', () => {
 
   it("the autoscaling metric has a series for an empty pool, from the pool's newest invitation", async () => {
     const pool = { name: 'gpu', slots: 8, memoryBytes: 2 ** 34, workersMax: 5 };
-    for (const owner of ['earlier', 'pooled']) await invite({ isEphemeral: true, pool, limits: { owners: [owner] } });
+    for (const owner of ['earlier', 'pooled'])
+      await invite({ isEphemeral: true, pool, limits: { pool: 'gpu', owners: [owner] } });
     // Otherwise a shared worker of an earlier test leases the task.
     cluster.store.dedicated.add('pooled');
     cluster.submit({ owner: 'pooled' });

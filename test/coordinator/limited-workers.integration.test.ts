@@ -1,14 +1,15 @@
 /** Tests workers that are limited to owners or tasks, in the state machine and on the scheduler's virtual clock. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { WorkerLimits, WorkerPool } from '../../src/common/index.ts';
 import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import {
   apply,
   type CommandBody,
   createState,
   liveLease,
+  POOLS_VERSION,
   tasksOf,
-  type WorkerLimits,
 } from '../../src/coordinator/state/index.ts';
 import { Network, SECOND, scenario, times } from './simulation/network.ts';
 import { Owner } from './simulation/owner.ts';
@@ -64,10 +65,10 @@ scenario(
 );
 
 /** Returns a state machine in which the worker `w` has joined with an invitation that has `limits`. */
-function joinedWith(limits: WorkerLimits) {
+function joinedWith(limits: WorkerLimits, pool?: WorkerPool) {
   const state = createState();
   const step = (command: CommandBody) => apply(state, { ...command, nowMs: 1 }, state.index + 1);
-  step({ kind: 'invitation_created', secretHash: 's', uses: 1, expiresAtMs: 9, limits });
+  step({ kind: 'invitation_created', secretHash: 's', uses: 1, expiresAtMs: 9, limits, pool });
   step({ kind: 'worker_joined', workerId: 'w', keyFingerprint: 'k', secretHash: 's', expiresAtMs: 9 });
   let tasks = 0;
   return {
@@ -95,10 +96,10 @@ function joinedWith(limits: WorkerLimits) {
       step({ kind: 'worker_added', worker, held });
     },
     /** Assigns a chunk, and returns `assigned` or the reason for its rejection. */
-    assign(size: number, owner = 'team', isDedicated = false): string | undefined {
+    assign(size: number, owner = 'team', isDedicated = false, pool?: string): string | undefined {
       const payload = { kind: 'merkle', root: '0', externalHash: '0' } as const;
       const [event] = step({
-        ...{ kind: 'chunk_assigned', owner, isDedicated, circuitId: 'c', circuitDigest: 'd', workerId: 'w' },
+        ...{ kind: 'chunk_assigned', owner, isDedicated, pool, circuitId: 'c', circuitDigest: 'd', workerId: 'w' },
         items: Array.from({ length: size }, () => ({
           id: `t${tasks++}`,
           requestId: '',
@@ -111,6 +112,7 @@ function joinedWith(limits: WorkerLimits) {
       });
       return event?.kind === 'rejected' ? event.reason : event?.kind;
     },
+    step,
     held: (): number => tasksOf(state, 'w').length,
   };
 }
@@ -135,4 +137,31 @@ test('a worker never holds more tasks than its invitation allows, however it reg
   worker.register(256);
   for (let i = 0; i < 10; i++) worker.assign(1 + (i % 2));
   assert.equal(worker.held(), 4);
+});
+
+test("the state machine rejects a task outside a worker's pool, which the worker keeps without its invitation", () => {
+  for (const isPoolOnly of [false, true]) {
+    const { register, assign, step } = joinedWith({ pool: 'gpu', isPoolOnly });
+    step({ kind: 'invitation_cancelled', secretHash: 's' });
+    register(4);
+    assert.deepEqual(
+      ['gpu', 'cpu', undefined].map((pool) => assign(1, 'team', false, pool) === 'assigned'),
+      [true, false, !isPoolOnly],
+    );
+  }
+});
+
+test("the Helm chart's earlier workers enter their pool with the state version, and keep their owners", () => {
+  const { register, assign, step } = joinedWith(
+    { owners: ['team'] },
+    { name: 'gpu', slots: 1, memoryBytes: 1, workersMax: 1 },
+  );
+  const isServed = (owner: string): boolean => assign(1, owner, false, 'gpu') === 'assigned';
+  register(4);
+  step({ kind: 'version_raised', to: POOLS_VERSION - 1 });
+  assert.equal(isServed('team'), false);
+  step({ kind: 'version_raised', to: POOLS_VERSION });
+  assert.deepEqual(['team', 'other'].map(isServed), [true, false]);
+  register(4);
+  assert.equal(isServed('team'), true);
 });

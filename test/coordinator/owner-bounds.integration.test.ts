@@ -140,7 +140,7 @@ coordinatorTest(
     // that pass has ended when the next one starts.
     const passes = (): number => fixture.coordinator.status().scheduler.pollCycles;
     const passesBefore = passes();
-    store.notify(new Set(['eve']));
+    store.notify([{ owner: 'eve' }]);
     await fixture.until(() => passes() > passesBefore);
     assert.ok(seen.size >= SKIPPED_MAX && seen.size < rows.length, `${seen.size} rows were read`);
   },

@@ -142,7 +142,7 @@ describe('preemption', () => {
 
 test('a running task is charged its time so far, and the charge is settled once', () => {
   const queue = new FairQueue();
-  const account = queue.activate('eve');
+  const account = queue.activate({ owner: 'eve' }).account;
   queue.chargeTasks(account, [{ id: 'slow' }, { id: 'lost' }], 100);
   for (const ms of [50, 4_000, 5_000]) for (const id of ['slow', 'lost']) queue.accrue(id, ms);
   assert.equal(account.tag, 10_000);
@@ -163,7 +163,7 @@ test('an owner reserves few workers, and none that runs its overdue task [mutant
 
 test('an owner whose queue is slow to read is read alone, and loses its turn [mutant:scan-time-free]', async () => {
   const fair = new FairQueue();
-  const accounts = ['eve', 'bob', 'carol'].map((owner) => fair.activate(owner));
+  const accounts = ['eve', 'bob', 'carol'].map((owner) => fair.activate({ owner }).account);
   let nowMs = 0;
   const reader = new ReadyReader({
     replica: { state: createState() },
@@ -179,8 +179,13 @@ test('an owner whose queue is slow to read is read alone, and loses its turn [mu
     },
   });
   const read = async () => {
-    const owners = reader.together(fair.next(3)).map(({ owner }) => owner);
-    await reader.readyTasks(owners.flatMap(readyFromStart), 1).catch(() => {});
+    const owners = reader.together(fair.next(3).flatMap(({ lanes }) => [...lanes.values()])).map(({ owner }) => owner);
+    await reader
+      .readyTasks(
+        owners.flatMap((owner) => readyFromStart({ owner })),
+        1,
+      )
+      .catch(() => {});
     return owners.join();
   };
   assert.deepEqual([await read(), await read(), await read(), await read()], ['eve,bob,carol', 'eve', 'bob', 'bob']);

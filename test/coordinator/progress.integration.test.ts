@@ -148,14 +148,14 @@ describe('a broken network', () => {
     network.submit('alice', suspended, 5);
     network.submit('alice', circuit, 1);
     assert.deepEqual(await seenWithin(network, MINUTE), []);
-    const { readyOwners } = store;
-    store.readyOwners = () => new Promise(() => {});
+    const { readyLanes } = store;
+    store.readyLanes = () => new Promise(() => {});
     await network.clock.sleep(5 * SECOND);
     const [task] = network.submit('alice', circuit, 1);
     await shows(network, 'unassigned');
     const { task_id, worker_id } = network.symptoms().unassigned ?? {};
     assert.deepEqual([task_id, worker_id], [task?.row.id, id]);
-    store.readyOwners = readyOwners;
+    store.readyLanes = readyLanes;
     await network.elect();
     assert.deepEqual(await seenWithin(network, MINUTE), []);
   });

@@ -13,7 +13,12 @@ import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 const [OLD, NEW, OTHER] = ['01', '02', '03'].map((byte) => byte.repeat(32)) as [string, string, string];
 const NO_RESULTS = { results: [] };
 
-async function setUp({ owner = 'alice' as string | null, isDedicated = false, unreadable = [] as string[] } = {}) {
+async function setUp({
+  owner = 'alice' as string | null,
+  isDedicated = false,
+  pool = undefined as string | undefined,
+  unreadable = [] as string[],
+} = {}) {
   const replica = { state: createState() };
   const [closed, paused] = [new Set<string>(), new Set<string>()];
   const streams = { isOpen: (id: string) => !closed.has(id) };
@@ -28,7 +33,7 @@ async function setUp({ owner = 'alice' as string | null, isDedicated = false, un
     reconnectMs: 1,
     now: () => 0,
   });
-  const request = { digest: NEW, id: 7, defaultDigest: OLD, versions: [OLD, NEW], isDedicated };
+  const request = { digest: NEW, id: 7, defaultDigest: OLD, versions: [OLD, NEW], isDedicated, pool };
   const circuit = { circuitId: 'c', manifest: PRODUCT_MANIFEST, cost: estimateCost(PRODUCT_MANIFEST) };
   const rollouts = new Rollouts({
     replica,
@@ -144,4 +149,11 @@ test('after an election, an activation waits for a worker whose circuits the lea
   assert.deepEqual(counts(), [0, 1, 0, 0]);
   closed.clear();
   assert.deepEqual(counts(), [0, 0, 0, 0]);
+});
+
+test("only the workers of a circuit's pool are asked for its version, and awaited", async () => {
+  const { add, counts, rollouts } = await setUp({ pool: 'gpu' });
+  const workers = [add('shared'), add('cpu', { pool: 'cpu' }), add('gpu', { pool: 'gpu', isPoolOnly: true })];
+  const asked = workers.filter((worker) => rollouts.exchange(worker, NO_RESULTS).length > 0);
+  assert.deepEqual([asked.map(({ id }) => id), counts()], [['gpu'], [0, 1, 0, 0]]);
 });

@@ -42,7 +42,7 @@ const task = (fields: Partial<TaskView> = {}): TaskView => ({
   ...fields,
 });
 
-const READY_FROM_START = readyFromStart('alice');
+const READY_FROM_START = readyFromStart({ owner: 'alice' });
 
 async function* scanAll(store: FakeStore, nowMs: number, pageRows = 256): AsyncGenerator<ReadyTask> {
   const firstPage = await store.readyTasks(READY_FROM_START, pageRows);
@@ -419,7 +419,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   const [a, b, c, d] = [task(10), task(11), task(12), task(60)] as const;
 
   test('the saved scan position in the task queue advances to the last leased task, separately for each priority', () => {
-    const marks = new ReadyMarks('alice');
+    const marks = new ReadyMarks({ owner: 'alice' });
     pass(marks, [task(1, 9), a, b, d], [d]);
     assert.deepEqual(startOf(marks), b);
     assert.deepEqual(startOf(marks, 9), task(1, 9));
@@ -430,7 +430,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('the scan position never advances past a skipped task', () => {
-    const marks = new ReadyMarks('alice');
+    const marks = new ReadyMarks({ owner: 'alice' });
     pass(marks, [a, b, c, d], [b]);
     assert.deepEqual(startOf(marks), a);
     pass(marks, [b, c, d], [b]);
@@ -440,7 +440,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('after a priority level is fully scanned, its scan position advances unless the scheduler skipped a task at that level', () => {
-    const marks = new ReadyMarks('alice');
+    const marks = new ReadyMarks({ owner: 'alice' });
     pass(marks, [d], [d]);
     marks.finish(5);
     marks.finish(9);
@@ -450,7 +450,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('an insert moves the scan position behind the newest task, so that an insert that commits late is not missed', () => {
-    const marks = new ReadyMarks('alice');
+    const marks = new ReadyMarks({ owner: 'alice' });
     pass(marks, [a, b, c]);
     assert.deepEqual(startOf(marks), c);
     marks.inserted();
@@ -462,7 +462,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('the next scan starts at the head of the queue if the saved position is cleared during a scheduling pass', () => {
-    const marks = new ReadyMarks('alice');
+    const marks = new ReadyMarks({ owner: 'alice' });
     pass(marks, [a, b, d]);
     marks.begin();
     marks.visit(c);

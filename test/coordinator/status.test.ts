@@ -64,6 +64,7 @@ test('the reason for an idle worker depends on the waiting tasks that it may rec
   assert.match(explain([{ isDedicated: true }], ['acme']), /holds them back/);
   assert.match(explain([{ isDedicated: true }]), /only their dedicated workers/);
   assert.match(explain([{}], ['other']), /invitation does not name/);
+  assert.match(explain([{ pool: 'gpu' }]), /name pools to which/);
   assert.match(explain([{ circuitDigest: '0' }]), /suspended/);
   const large = [
     { circuitDigest: '200' },

@@ -60,7 +60,7 @@ test('status and lists return the metadata of tasks, batches, items and resubmis
   const expected = (...list: { task_id: string }[]) => list.map(({ task_id }) => [task_id, metadata]);
   assert.deepEqual(entries((await client.tasks({ metadata })).tasks), expected(copy, ...items.toReversed(), task));
   assert.deepEqual(entries((await client.submissions({ metadata })).submissions), expected(copy, batch, task));
-  const ready = await store.scheduling.readyTasks(readyFromStart('anonymous'), 10);
+  const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'anonymous' }), 10);
   assert.equal(ready.length, 4);
   assert.doesNotMatch(JSON.stringify(ready), /Zoë/);
 });

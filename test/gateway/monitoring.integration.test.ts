@@ -332,7 +332,7 @@ test("the status, the metrics and a task's reason agree on full disks, releases 
     await sleep(300);
   };
   t.after(() => pg.query(`DELETE FROM service_reports; DELETE FROM circuit_versions WHERE owner = 'acme'`));
-  await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 });
+  await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 }, []);
   const digest = Buffer.from(await store.artifacts.blobs.put(Buffer.from('age')), 'hex');
   await pg.query(
     `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, is_default) VALUES ($1, 'acme', 'age', $2, true)`,

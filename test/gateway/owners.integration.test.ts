@@ -34,7 +34,7 @@ const submit = (client: Client, proofs: number) =>
   );
 
 const pendingIds = async (owner: string) =>
-  (await store.scheduling.readyTasks(readyFromStart(owner), 100)).map(({ id }) => id);
+  (await store.scheduling.readyTasks(readyFromStart({ owner }), 100)).map(({ id }) => id);
 
 const project = (rows: Parameters<Store['scheduling']['project']>[3]) =>
   store.scheduling.project(CLUSTER, cursor, ++cursor, rows);
@@ -143,7 +143,8 @@ test('only an administrator changes settings, omitted settings are kept, and the
   assert.equal((await auditRows(connectionString, { target: 'erin' })).length, 2);
 
   await submit(erin, 2);
-  const { owners, weights } = await store.scheduling.readyOwners();
+  const { lanes, weights } = await store.scheduling.readyLanes();
+  const owners = lanes.map(({ owner }) => owner);
   assert.deepEqual([owners.filter((name) => name >= 'erin'), [...weights]], [['erin'], [['erin', 3]]]);
 });
 
@@ -161,7 +162,8 @@ test('only the access scope changes dedicated_workers, which applies at once to 
     await assert.rejects(client.updateOwner('team', changes), { code: 'forbidden' });
   }
   const { scheduling } = store;
-  const isDedicated = async () => (await scheduling.readyTasks(readyFromStart('team'), 1))[0]?.isDedicated === true;
+  const isDedicated = async () =>
+    (await scheduling.readyTasks(readyFromStart({ owner: 'team' }), 1))[0]?.isDedicated === true;
   assert.deepEqual([await isDedicated(), (await scheduling.inputs([taskId], { isShared: true })).size], [false, 1]);
 
   await access.updateOwner('team', { dedicated_workers: true });

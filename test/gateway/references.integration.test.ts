@@ -118,7 +118,7 @@ describe('paths in the input of a circuit', () => {
   }
 
   const sql = (text: string, ...values: unknown[]) => execute(connectionString, text, values);
-  const queue = () => store.scheduling.readyTasks(readyFromStart(owner), 1000);
+  const queue = () => store.scheduling.readyTasks(readyFromStart({ owner }), 1000);
   const cancel = (id: string) =>
     sql(`UPDATE tasks SET status = 'cancelled', completed_at = now() WHERE $1 IN (id, batch_id)`, id);
   async function prune(): Promise<void> {

@@ -47,7 +47,9 @@ describe('storage quota', () => {
   async function finishAll(outcome: (id: string, index: number) => TaskProjection, owner = OWNER) {
     const cluster = await store.scheduling.claimCluster('cluster');
     const index = cluster.cursor + 1;
-    const rows = (await store.scheduling.readyTasks(readyFromStart(owner), 1_000)).map(({ id }) => outcome(id, index));
+    const rows = (await store.scheduling.readyTasks(readyFromStart({ owner }), 1_000)).map(({ id }) =>
+      outcome(id, index),
+    );
     await store.scheduling.project(cluster, cluster.cursor, index, rows);
   }
 

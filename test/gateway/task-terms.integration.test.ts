@@ -24,8 +24,8 @@ const passDeadlines = () =>
   query(`UPDATE batches SET expires_at = now() - interval '1 s' WHERE expires_at IS NOT NULL;
     UPDATE tasks SET expires_at = now() - interval '1 s' WHERE expires_at IS NOT NULL AND completed_at IS NULL`);
 const ready = async () => {
-  const [owner] = (await fixture.store.scheduling.readyOwners()).owners;
-  return owner === undefined ? [] : await fixture.store.scheduling.readyTasks(readyFromStart(owner), 100);
+  const { lanes } = await fixture.store.scheduling.readyLanes();
+  return await fixture.store.scheduling.readyTasks(lanes.flatMap(readyFromStart), 100);
 };
 
 for (const [kind, selection] of [

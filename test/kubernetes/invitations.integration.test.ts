@@ -19,11 +19,23 @@ const CPU: ChartPool = {
 
 /** A leader that keeps invitations in a list, and the Secret of the pool `cpu`. */
 function setUp() {
-  const listed: { id: string; pool: string | null; workers: number | null; args?: WorkerArguments<'invite'> }[] = [];
+  const listed: {
+    id: string;
+    pool: string | null;
+    from_chart: boolean;
+    workers: number | null;
+    args?: WorkerArguments<'invite'>;
+  }[] = [];
   const send = async (action: string, args: WorkerArguments<'invite'> & WorkerArguments<'uninvite'>) => {
     if (action === 'invitations') return structuredClone(listed);
     if (action === 'uninvite') return void listed.splice(listed.map(({ id }) => id).indexOf(args.invitationId), 1);
-    listed.push({ id: invitationId(args.secretHash), pool: args.pool?.name ?? null, workers: 0, args });
+    listed.push({
+      id: invitationId(args.secretHash),
+      pool: args.limits?.pool ?? null,
+      from_chart: args.pool !== undefined,
+      workers: 0,
+      args,
+    });
     return { invitation: listed.at(-1), caFingerprint: 'a'.repeat(64), addresses: ['c:9090'], serverNames: [] };
   };
   const secrets = new MemorySecrets({ 'worker-cpu': {} });
@@ -62,20 +74,23 @@ describe('reconcileInvitations', () => {
     const { listed, secrets, run, idOfToken, ids } = setUp();
     await run(CPU);
     const old = Object.assign(listed[0] ?? {}, { workers: 1 });
-    const changed = { ...CPU, key: 'token-b', owners: ['acme'] };
+    const changed = { ...CPU, key: 'token-b', owners: ['acme'], poolOnly: true as const };
     await run({ ...CPU, replicasMax: 11 });
     assert.equal(listed[1]?.args?.pool?.workersMax, 11);
     await run(changed);
-    assert.deepEqual([listed.length, listed[0], listed[1]?.args?.limits], [2, old, { owners: ['acme'] }]);
+    assert.deepEqual(
+      [listed.length, listed[0], listed[1]?.args?.limits],
+      [2, old, { pool: 'cpu', owners: ['acme'], isPoolOnly: true }],
+    );
     assert.equal(secrets.stored.get('worker-cpu')?.[CPU.key], undefined);
     old.workers = 0;
     await run(changed);
     assert.deepEqual(ids(), [idOfToken('token-b')]);
   });
 
-  it("cancels a removed pool's invitation, but not an operator's", async () => {
+  it("cancels a removed pool's invitation, but not an operator's for the same pool", async () => {
     const { listed, run, ids } = setUp();
-    listed.push({ id: 'operator', pool: null, workers: 0 });
+    listed.push({ id: 'operator', pool: 'cpu', from_chart: false, workers: 0 });
     await run(CPU);
     Object.assign(listed[1] ?? {}, { workers: 1 });
     await run();

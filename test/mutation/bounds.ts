@@ -683,7 +683,9 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
   {
     id: 'preload-any-worker',
     description: "A worker that may not receive an owner's tasks gets the owner's new circuit versions.",
-    edits: [{ file: 'src/coordinator/rollouts.ts', find: 'mayServe(worker, { owner, isDedicated })', replace: 'true' }],
+    edits: [
+      { file: 'src/coordinator/rollouts.ts', find: 'mayServe(worker, { owner, isDedicated, pool })', replace: 'true' },
+    ],
   },
   {
     id: 'downloads-unshared',

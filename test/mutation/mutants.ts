@@ -73,6 +73,11 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/coordinator/state/model.ts', find: '?? !isDedicated', replace: '?? true' }],
   },
   {
+    id: 'pool-ignored',
+    description: 'A task that names a pool is read as if it named none.',
+    edits: [{ file: 'src/coordinator/scheduler/scheduler.ts', find: '  pool: row.pool,\n', replace: '' }],
+  },
+  {
     id: 'webhook-headers-follow-url',
     description: "A change of a webhook's URL sends its stored headers to another host.",
     edits: [

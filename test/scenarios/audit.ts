@@ -76,6 +76,11 @@ export async function auditDatabase(
   return (await auditTasks(network, expectations)).violations;
 }
 
+/** Returns one row if the accounts by worker and by circuit agree with the owners' usage. */
+const ACCOUNT_TOTALS = ['owner_usage', 'worker_usage', 'circuit_usage']
+  .map((table) => `SELECT coalesce(sum(proofs), 0) AS proofs, coalesce(sum(proving_ms), 0) AS proving_ms FROM ${table}`)
+  .join(' UNION ');
+
 /** Audits and counts the tasks in the database, except those of `ignoredOwners`. Retries are counted for all owners. */
 export async function auditTasks(
   network: Network,
@@ -104,6 +109,9 @@ export async function auditTasks(
     attemptsMax: Math.max(0, ...tasks.map(({ attempt }) => attempt)),
     violations: [
       ...auditRecords(tasks, events, expectations),
+      ...(await network.query(ACCOUNT_TOTALS))
+        .slice(1)
+        .map((row) => `the accounts disagree with the owners' usage: ${JSON.stringify(row)}`),
       ...(await network.query(MISCOUNTED_TASKS)).map(
         (row) => `task_counts differs from a recount by ${JSON.stringify(row)}`,
       ),

@@ -68,9 +68,10 @@ export const ignoring =
     if (!codes.includes(ZkraftError.from(error).code)) throw error;
   };
 
-const idOf = (task: { readonly task_id: string } | undefined) => new Set(task === undefined ? [] : [task.task_id]);
+export const idOf = (task: { readonly task_id: string } | undefined) =>
+  new Set(task === undefined ? [] : [task.task_id]);
 
-async function resultsOf(client: Client, batchId: string): Promise<BatchResult[]> {
+export async function resultsOf(client: Client, batchId: string): Promise<BatchResult[]> {
   const results: BatchResult[] = [];
   for await (const result of client.batchResults(batchId, WAIT)) results.push(result);
   return results;

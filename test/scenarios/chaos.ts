@@ -13,6 +13,7 @@ import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type Audit, auditTasks, auditWorkers, type Expectation, expectationsOf, verifyStatements } from './audit.ts';
 import { HOSTILE_OWNERS, hostileOwner, hostileWorker, loopCircuit } from './chaos-adversaries.ts';
 import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
+import { poolWorkload } from './chaos-pools.ts';
 import {
   cancellationWorkload,
   circuitWorkloads,
@@ -152,6 +153,7 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
         ...(await circuitWorkloads(alice.client, random(), circuits.honest)),
         cancellationWorkload(alice.client, random()),
         deadlineWorkload(alice.client, random()),
+        await poolWorkload(network, admin, alice.client, random()),
       ],
     },
     {

@@ -88,7 +88,7 @@ describe('batches', () => {
     const { id } = (await store.tasks.insert(sampleTask('resubmitted'))).task;
     await project(failed(id, 0));
     await store.tasks.resubmit('alice', id, 'r');
-    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
+    const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10);
     const { rows } = await client.query(
       'SELECT task_id, octet_length(ciphertext) AS bytes FROM task_inputs WHERE task_id <> $1',
       [id],
@@ -104,7 +104,7 @@ describe('batches', () => {
     const { batch, created } = await store.batches.insertBatch(sampleBatch('new', [7, 3, 3, 199, 0]));
     assert.equal(created, true);
     assert.deepEqual([batch.status, batch.size, batch.counts.pending, batch.attempt], ['pending', 5, 5, 0]);
-    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
+    const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10);
     assert.deepEqual(
       ready.map(({ batchItem }) => batchItem),
       [0, 1, 2, 3, 4].map((position) => ({ batchId: batch.id, position })),
@@ -217,7 +217,7 @@ describe('batches', () => {
        SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":1,"proofBytes":1}' FROM batches;
        INSERT INTO cluster_status (generation, term, status) VALUES (1, 1, '{}')`,
     );
-    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 });
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 }, []);
     const progress = async () => {
       await client.query('UPDATE cluster_status SET updated_at = now()');
       const batch = await store.batches.findBatch('alice', id);
@@ -230,9 +230,9 @@ describe('batches', () => {
     await project(completed(item(ids, 4), 0, times));
     assert.equal(await progress(), '2');
 
-    await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, {}, []);
     assert.match(await progress(), /^no worker/);
-    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 });
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 }, []);
     await client.query(`UPDATE batches SET last_proof_at = now() - interval '1 minute'`);
     await project(failed(item(ids, 1), 0, times), pending(item(ids, 3), 0, { errorCode: 'preempted' }));
     assert.match(await progress(), /^the task was preempted/);

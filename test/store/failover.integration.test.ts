@@ -43,7 +43,7 @@ describe('a primary with a synchronous standby', () => {
   test('queries, notifications, migrations, dumps and restores move to the promoted standby, and the error until then explains each host', async (t) => {
     const store = await open(t);
     const notified: string[] = [];
-    store.scheduling.onInserted((owners) => notified.push(...(owners ?? [])));
+    store.scheduling.onInserted((lanes = []) => notified.push(...lanes.map(({ owner }) => owner)));
     const { task } = await store.tasks.insert(sampleTask('before'));
     await postgres.primary.kill();
     await eventually(() =>

@@ -67,7 +67,7 @@ describe('items', () => {
     const { id, items } = await insert('a', 0, { items: given, trees });
     const payloads = given.map(({ payload }) => payload);
     const expected = payloads.map((payload, i) => [payload, i === 1 ? trees.slice(1) : trees]);
-    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
+    const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10);
     assert.deepEqual(
       ready.map((task) => [task.payload, task.requestId, task.batchItem]),
       payloads.map((payload, position) => [payload, 'request-a', { batchId: id, position }]),
@@ -82,7 +82,7 @@ describe('items', () => {
         rows?.map((row) => [row?.payload, row?.trees]),
         expected,
       );
-    const again = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
+    const again = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10);
     assert.deepEqual(new Set(again.map((task) => task.groupKey)), new Set([ready[0]?.groupKey]));
   });
 
@@ -209,7 +209,7 @@ describe('items', () => {
       histories: await Promise.all(items.map((item) => store.control.taskHistory(item))),
       list: (await store.tasks.list('alice', { limit: 10, treeId: trees[0]?.id })).rows,
       events: await store.notifications.events.read('alice', STREAM_START, 10),
-      ready: await store.scheduling.readyTasks(readyFromStart('alice'), 10),
+      ready: await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10),
       held: await column('SELECT DISTINCT tree_id FROM task_trees WHERE retained_version = 1'),
     });
     const before = await read();

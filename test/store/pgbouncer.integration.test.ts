@@ -39,7 +39,7 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
     const store = await openTestStore({ connectionString: urlOf(port) });
     t.after(() => store.close());
     const notified: string[] = [];
-    store.scheduling.onInserted((owners) => notified.push(...(owners ?? [])));
+    store.scheduling.onInserted((lanes = []) => notified.push(...lanes.map(({ owner }) => owner)));
     await eventually(async () => {
       await store.tasks.insert(sampleTask('pooled', { fresh: true }));
       assert.ok(notified.includes('alice'));

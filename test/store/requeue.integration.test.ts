@@ -90,7 +90,7 @@ describe('requeue', () => {
     await complete((await insertBatch('batch', 8)).items);
 
     assert.deepEqual(await requeue({ batchId: id }), { created: 7 });
-    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
+    const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10);
     assert.deepEqual(
       ready.map(({ batchItem }) => batchItem?.position),
       [1, 2, 3, 4, 5, 6, 7],

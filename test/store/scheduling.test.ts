@@ -104,7 +104,7 @@ describe('SchedulingStore', () => {
     // With equal creation times, the ID determines the order.
     await client.query('UPDATE tasks SET created_at = now()');
     const ready = async (except: readonly string[]) =>
-      (await store.scheduling.readyTasks(readyFromStart('alice'), 1, { except })).map(({ id }) => id);
+      (await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 1, { except })).map(({ id }) => id);
     assert.deepEqual(await ready([]), [first]);
     assert.deepEqual(await ready([first, second]), [third]);
   });
@@ -114,7 +114,7 @@ describe('SchedulingStore', () => {
     // Give many tasks the same creation time, so that only the ID orders them.
     await client.query(`UPDATE tasks SET created_at = to_timestamp(1700000000.123) WHERE priority < 2`);
     const seen: ReadyTask[] = [];
-    for (let after = readyFromStart('alice'); after.length > 0; ) {
+    for (let after = readyFromStart({ owner: 'alice' }); after.length > 0; ) {
       const page = await store.scheduling.readyTasks(after, 7);
       assert.deepEqual(page.map(key), page.map(key).toSorted(), 'each page should be sorted');
       assert.ok(seen.push(...page) <= 40);
@@ -147,7 +147,7 @@ describe('SchedulingStore', () => {
            5, 'r', created_at + n * interval '1 ms' FROM tasks, generate_series(1, 3000) AS n`,
       );
       for (const statement of statements) await client.query(statement);
-      assert.equal((await store.scheduling.readyTasks(readyFromStart('alice'), 4)).length, 4);
+      assert.equal((await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 4)).length, 4);
       // Close the store first, because PostgreSQL may not publish a connection's index statistics until the connection
       // ends.
       await store.close();
@@ -176,7 +176,10 @@ describe('SchedulingStore', () => {
       return JSON.stringify(rows);
     };
     assert.match(await explain(`request_id = 'r77'`), /tasks_request_id_idx/);
-    assert.match(await explain(`resubmitted_from = '${readyFromStart('alice')[0]?.id}'`), /tasks_resubmitted_from_idx/);
+    assert.match(
+      await explain(`resubmitted_from = '${readyFromStart({ owner: 'alice' })[0]?.id}'`),
+      /tasks_resubmitted_from_idx/,
+    );
   });
 
   test("a task awaiting retry becomes ready when the leader's clock reaches the task's not_before time", async () => {
@@ -186,9 +189,12 @@ describe('SchedulingStore', () => {
     await store.scheduling.project(CLUSTER, 0, 1, [
       pending(id, 1, { attempt: 1, notBeforeMs: until, errorCode: 'lease_expired' }),
     ]);
-    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10), []);
-    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10, { nowMs: until - 1 }), []);
-    const [ready] = await store.scheduling.readyTasks(readyFromStart('alice'), 10, { nowMs: until });
+    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10), []);
+    assert.deepEqual(
+      await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10, { nowMs: until - 1 }),
+      [],
+    );
+    const [ready] = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10, { nowMs: until });
     assert.deepEqual([ready?.id, ready?.attempt], [id, 1]);
   });
 
@@ -198,7 +204,7 @@ describe('SchedulingStore', () => {
     await store.scheduling.project(CLUSTER, 0, 1, [
       pending(id, 1, { attempt: 1, notBeforeMs: Date.now() + 86_400_000, errorCode: 'lease_expired' }),
     ]);
-    const [ready] = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
+    const [ready] = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10);
     assert.equal(ready?.id, id);
   });
 
@@ -372,7 +378,7 @@ describe('SchedulingStore', () => {
          5, 'r' FROM tasks, generate_series(1, $1) AS n`,
       [PROJECTION_ROWS_MAX - 1],
     );
-    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), PROJECTION_ROWS_MAX);
+    const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), PROJECTION_ROWS_MAX);
     assert.equal(ready.length, PROJECTION_ROWS_MAX);
     const rows = ready.map(({ id }) => completed(id, 1));
     assert.equal(await store.scheduling.project(CLUSTER, 0, 1, rows), true);

@@ -48,7 +48,7 @@ describe('task cancellation, resubmission and history', () => {
     const [request] = await store.scheduling.cancelRequests({}, 10);
     assert.deepEqual([request?.taskId, request?.by, request?.attempt], [id, 'alice', 0]);
     assert.match(request?.cancelRequestId ?? '', /^r-\d+$/);
-    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10), []);
+    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10), []);
   });
 
   test('cancelRequests pages by task ID for each owner and omits finished tasks', async () => {
@@ -79,7 +79,7 @@ describe('task cancellation, resubmission and history', () => {
        SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":2097152,"proofBytes":1048576}' FROM tasks`,
     );
     const reason = async () => (await store.tasks.find('alice', id))?.waiting_reason ?? '';
-    await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, {}, []);
     assert.match(await reason(), /no coordinator/);
     const status = {
       leader: 'c1',
@@ -94,9 +94,9 @@ describe('task cancellation, resubmission and history', () => {
     };
     await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, status);
     assert.match(await reason(), /no worker/);
-    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 20 });
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 20 }, []);
     assert.match(await reason(), /needs 3 MiB of memory, but the largest worker offers 1 MiB; add a larger worker/);
-    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 });
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 }, []);
     assert.match(await reason(), /queued for a free slot/);
     await project(pending(id, 1, { errorCode: 'prover_crashed', notBeforeMs: Date.now() + 60_000 }));
     assert.match(await reason(), /prover_crashed; the task is retried after a delay/);
@@ -138,7 +138,7 @@ describe('task cancellation, resubmission and history', () => {
       await project(pending(id, ids.push(id), { notBeforeMs: 1, failures: failuresOf('worker', fault) }));
     }
     for (const exceptUnconfirmed of [false, true]) {
-      const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10, { exceptUnconfirmed });
+      const ready = await store.scheduling.readyTasks(readyFromStart({ owner: 'alice' }), 10, { exceptUnconfirmed });
       assert.deepEqual(new Set(ready.map(({ id }) => id)), new Set(exceptUnconfirmed ? ids.slice(0, 2) : ids));
     }
   });

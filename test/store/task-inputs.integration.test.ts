@@ -57,7 +57,10 @@ describe('task inputs and deletion', () => {
   test('tasks share a group key only if their owner, circuit and group are equal [mutant:group-crosses-owners]', async () => {
     const variants = [{}, {}, { owner: 'bob' }, { circuitDigest: 'cd'.repeat(32) }, { group: 'other' }];
     const ids = await Promise.all(variants.map((more, i) => insert(`task ${i}`, { group: 'shared', ...more })));
-    const ready = await store.scheduling.readyTasks(['alice', 'bob'].flatMap(readyFromStart), 10);
+    const ready = await store.scheduling.readyTasks(
+      ['alice', 'bob'].flatMap((owner) => readyFromStart({ owner })),
+      10,
+    );
     const keys = ids.map((id) => (ready.find((task) => task.id === id) ?? assert.fail(id)).groupKey);
     assert.deepEqual(
       keys.map((key) => keys.indexOf(key)),

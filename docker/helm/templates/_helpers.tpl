@@ -18,8 +18,9 @@ app.kubernetes.io/component: {{ . }}
 {{- $pools := dict }}
 {{- range $name, $given := .Values.pools }}
 {{- $pool := mergeOverwrite (deepCopy $.Values.poolDefaults) (deepCopy $given) }}
-{{- /* A pod must not start with a token for other owners, so the entry's name depends on them. */}}
-{{- $_ := set $pool "tokenKey" (printf "token-%s" (toJson $pool.owners | sha256sum | trunc 12)) }}
+{{- /* A pod must not start with a token for other tasks, so the entry's name depends on the limits. */}}
+{{- $limits := print (toJson $pool.owners) (ternary " only" "" (default false $pool.poolOnly)) }}
+{{- $_ := set $pool "tokenKey" (printf "token-%s" ($limits | sha256sum | trunc 12)) }}
 {{- /* On any other architecture, a worker that requests native kernels would fail at every start. */}}
 {{- $kernel := get (include "zkraft.settings" (list $ $pool.settings) | fromJson) "zkp.kernel" | toString }}
 {{- if has $kernel (list "native" "avx512" "avx2") }}

@@ -4,10 +4,12 @@
 {{- $rules := list }}
 {{- range $name, $pool := include "zkraft.pools" . | fromJson }}
 {{- $settings := include "zkraft.settings" (list $ .settings) | fromJson }}
-{{- $pools = append $pools (dict
+{{- $described := dict
   "name" $name "secret" (print "worker-" $name) "key" .tokenKey "owners" .owners
   "threads" .threads "memoryMiB" .memoryMiB "offerMiB" (get $settings "worker.memory_mb" | int)
-  "replicasMax" (ternary .autoscaling.maxReplicas .replicas .autoscaling.enabled)) }}
+  "replicasMax" (ternary .autoscaling.maxReplicas .replicas .autoscaling.enabled) }}
+{{- if .poolOnly }}{{ $_ := set $described "poolOnly" true }}{{ end }}
+{{- $pools = append $pools $described }}
 {{- $rules = append $rules (dict "verbs" (list "get" "patch") "resourceNames" (list (print "worker-" $name))) }}
 {{- end }}
 {{- $this := dict "root" . "account" "invitations" "target" "coordinator" "program" "invitations" "values" $pools }}

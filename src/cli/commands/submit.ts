@@ -66,6 +66,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('rows', stringOption('CSV or JSON Lines for $row.COLUMN: a resumable job'))
     .option('expected-public-signals', stringOption('File with a JSON array of signals (null: any) for each input'))
     .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
+    .option('pool', stringOption("Pool whose workers alone may prove it [default: the circuit's, if any]"))
     .option('expires-in', stringOption('Fail each task that is unfinished this long after its submission'))
     .option('metadata', METADATA_OPTION)
     .option('external-hash', stringOption('Public input that binds the proof, such as a message hash'))
@@ -90,6 +91,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('skip-removed')
     .hide('tree-version')
     .hide('priority')
+    .hide('pool')
     .hide('expires-in')
     .hide('wtns')
     .hide('circuit-version')
@@ -192,6 +194,7 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
 const sharedFields = (argv: Args) => ({
   circuit_version: argv['circuit-version'],
   priority: argv.priority,
+  pool: argv.pool,
   expires_in: argv['expires-in'],
   metadata: metadataOf(argv.metadata),
 });

@@ -25,7 +25,7 @@ const UNSET_VARIABLE = 'if it comes from a shell variable, set that variable';
 
 /** The part of yargs that its type declarations omit: the flags of the selected command, by type. */
 interface Declarations {
-  getOptions(): Readonly<Record<'array' | 'boolean' | 'number', readonly string[]>>;
+  getOptions(): Readonly<Record<'array' | 'boolean' | 'number', readonly string[]>> & { readonly narg: object };
 }
 
 /**
@@ -59,7 +59,8 @@ export function checkArguments(
       if (attached === undefined || attached === 'true' || attached === 'false') continue;
       throw usageError(`--${flag} takes no value other than true or false`, flag, `write --${flag} or --no-${flag}`);
     }
-    if (negation && BOOLEAN_SETTINGS.includes(flag)) continue;
+    const isOptionalValue = flag === 'pool' && !Object.hasOwn(types.narg, flag);
+    if (negation && (isOptionalValue || BOOLEAN_SETTINGS.includes(flag))) continue;
     if (negation) throw usageError(`--${flag} takes a value, so there is no --no-${flag}`, flag);
     const next = words[i + 1];
     const value = attached ?? (next?.startsWith('--') ? undefined : next);

@@ -52,6 +52,13 @@ export const CLUSTER_DIR = './.zkraft-cluster';
 
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
 
+/** Describes `--pool NAME` and `--no-pool`. `poolOf` reads them. */
+export const poolOption = (describe: string) => ({ type: 'string', describe }) as const;
+
+/** Returns the value of a `poolOption`, which is null for `--no-pool`. */
+export const poolOf = ({ pool }: { pool?: string | false | undefined }): string | null | undefined =>
+  pool === false ? null : pool;
+
 export const numberOption = (describe: string) => ({ type: 'number', requiresArg: true, describe }) as const;
 
 export const requiredOption = (describe: string) => ({ ...stringOption(describe), demandOption: true }) as const;

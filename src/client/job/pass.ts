@@ -7,6 +7,7 @@
  * only if the request is the same, so a corrected row never receives the result of its old values.
  */
 import { pickSetupStatus, untilAborted, ZkraftError } from '../../common/core/index.ts';
+import { sha256Hex } from '../../common/node/index.ts';
 import type { Batch as BatchTask, Circuit, ProveBody, TaskOrBatch } from '../api-types.ts';
 import { cancelled } from '../transport/transport.ts';
 import type { CallOptions, Client, ResultsOptions, SubmittedTask, WriteOptions } from '../types.ts';
@@ -41,7 +42,10 @@ const TEMPLATE_ADVICE = 'check the template, the columns and the trees';
 /** The result of a row that is left out of its batch. The next pass proves it. */
 const POSTPONED: JobResult = { code: CANCELLED, error: 'the job postponed this row; run it again' };
 
-export type SharedFields = Pick<ProveBody, 'priority' | 'expires_at' | 'expires_in' | 'circuit_version' | 'metadata'>;
+export type SharedFields = Pick<
+  ProveBody,
+  'priority' | 'pool' | 'expires_at' | 'expires_in' | 'circuit_version' | 'metadata'
+>;
 
 /** The circuit version of all proofs of a job, as recorded in `job.json`. */
 export type JobCircuit = Pick<
@@ -218,7 +222,10 @@ class BatchSubmitter<Item> {
   }
 
   #keyOf(offset: number, rows: number, suffix: string): string {
-    return `${this.#pipeline.job.pins.job_id}-${this.#pass.name}-${offset}-${rows}${suffix}`;
+    const { job, request } = this.#pipeline;
+    // A batch cannot change its pool, so a run with another pool needs new batches for the remaining rows.
+    const pool = request.pool === undefined ? '' : `-${sha256Hex(request.pool).slice(0, 8)}`;
+    return `${job.pins.job_id}-${this.#pass.name}-${offset}-${rows}${suffix}${pool}`;
   }
 
   /** Finds the batch that an earlier run submitted for a slice, so that an aborted job can cancel it without sending any row. */
@@ -303,6 +310,7 @@ class BatchSubmitter<Item> {
     const circuitVersion = circuitOf(job)?.circuit_version ?? request.circuit_version;
     const shared = {
       priority: request.priority,
+      pool: request.pool,
       expires_at: request.expires_at,
       expires_in: request.expires_in,
       metadata: request.metadata,

@@ -1,4 +1,4 @@
-/** The SDK's methods for administering API keys, workers and invitations, and for reading the audit log. */
+/** The SDK's methods for administering API keys, workers, invitations and pools, and for reading the audit log. */
 import type { InvitationList, WorkerResponse } from '../api-types.ts';
 import { pathSegment, type Transport } from '../transport/transport.ts';
 import type { AdminClient, CallOptions } from '../types.ts';
@@ -41,6 +41,13 @@ export function createAdminClient(transport: Transport): AdminClient {
     async cancelInvitation(invitationId, options) {
       const path = `${INVITATIONS}/${pathSegment(invitationId, 'invitationId')}`;
       await transport.delete(path, 'invitation_not_found', withOneRetry(options));
+    },
+    async removePool(name, options) {
+      await transport.delete(
+        `api/v1/cluster/pools/${pathSegment(name, 'name')}`,
+        'pool_not_found',
+        withOneRetry(options),
+      );
     },
   };
 }

@@ -284,6 +284,7 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     },
     getCircuit: async (id, version, options) =>
       await circuitOf({ method: 'GET', path: pathOf(id, '', version) }, options),
+    setCircuit: async (id, body, options) => await circuitOf({ method: 'PATCH', path: pathOf(id, ''), body }, options),
     suspendCircuit: async (id, options) => await change(pathOf(id, '/suspend'), options, { reason: options?.reason }),
     resumeCircuit: async (id, options) => await change(pathOf(id, '/resume', options?.version), options),
     async activateCircuitVersion(id, version, options = {}) {

@@ -90,5 +90,6 @@ export function createMonitoringClient(transport: Transport): MonitoringClient {
     taskHistory: async (taskId, options) =>
       await transport.get(`api/v1/tasks/${pathSegment(taskId, 'taskId')}/history`, options, { events: 'array' }),
     clusterStatus: (options) => transport.get('api/v1/cluster', options, { workers: 'array' }),
+    networkUsage: (options) => transport.query('api/v1/cluster/usage', options, { rows: 'array' }),
   };
 }

@@ -392,8 +392,8 @@ export function createTaskClient(transport: Transport): TaskClient {
     cancelTask,
     setTask: (taskId, body, options) =>
       transport.call({ method: 'PATCH', path: pathOf(taskId), body }, options, RECEIPT),
-    resubmitTask: (taskId, { priority, expires_at, expires_in, ...options } = {}) =>
-      submit(pathOf(taskId, '/resubmit'), { priority, expires_at, expires_in }, false, options),
+    resubmitTask: (taskId, { priority, pool, expires_at, expires_in, ...options } = {}) =>
+      submit(pathOf(taskId, '/resubmit'), { priority, pool, expires_at, expires_in }, false, options),
     deleteTask: (taskId, options = {}) => transport.delete(pathOf(taskId), 'task_not_found', options),
     taskCalldata: async (taskId, options) =>
       calldataFromJson(

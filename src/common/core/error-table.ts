@@ -594,6 +594,14 @@ export const ERROR_TABLE = {
   joining_disabled: wrongState(
     'Workers cannot join with a token, because the coordinators have no worker CA (coordinator.worker_ca_cert_file).',
   ),
+  pool_not_found: notFound(
+    'The pool does not exist, or none of its workers may serve this owner.',
+    'ask the operator which pools you can use, or name none',
+  ),
+  pool_in_use: wrongState(
+    'A pool cannot be removed while it has an invitation, a worker or an unfinished task.',
+    'cancel its invitations, revoke its workers, and let its tasks finish',
+  ),
   invitation_not_found: notFound(
     'No invitation has this ID.',
     'run zkraft admin workers invitations to list the invitations',

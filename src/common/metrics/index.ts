@@ -40,7 +40,7 @@ export interface Metrics<Table> {
   /** Converts `durationMs` to seconds and records the result in a histogram. */
   time(name: Named<Table, 'histogram'>, durationMs: number, labels?: Labels): void;
   /** Like `time`, for `count` events that took the same time. */
-  timeEach(name: Named<Table, 'histogram'>, durationMs: number, count: number): void;
+  timeEach(name: Named<Table, 'histogram'>, durationMs: number, count: number, labels?: Labels): void;
   /** Records a value without unit conversion. */
   observe(name: Named<Table, 'histogram'>, value: number): void;
 }
@@ -76,8 +76,8 @@ export function registerMetrics<Table extends Readonly<Record<string, MetricRow>
     },
     add: (name, labels = {}, value = 1) => counters.get(name)?.inc(labels, value),
     time: (name, durationMs, labels = {}) => histograms.get(name)?.observe(labels, Math.max(0, durationMs) / 1_000),
-    timeEach: (name, durationMs, count) => {
-      const series = histograms.get(name)?.labels({});
+    timeEach: (name, durationMs, count, labels = {}) => {
+      const series = histograms.get(name)?.labels(labels);
       for (let i = 0; i < count; i++) series?.observe(Math.max(0, durationMs) / 1_000);
     },
     observe: (name, value) => histograms.get(name)?.observe(value),

@@ -100,7 +100,7 @@ const Details = (circuit: Circuit) => (
   </Card>
 );
 
-const Cost = ({ cost, calculator_rewrite: rewrite, timeout_ms: timeoutMs }: Circuit) => (
+const Cost = ({ cost, calculator_rewrite: rewrite, timeout_ms: timeoutMs, pool }: Circuit) => (
   <Card title="Cost" note={cost.measured ? 'measured with the sample input' : 'estimated from the size'}>
     <Facts
       facts={{
@@ -111,6 +111,7 @@ const Cost = ({ cost, calculator_rewrite: rewrite, timeout_ms: timeoutMs }: Circ
         'Memory for the key': formatBytes(cost.key_bytes),
         'Memory per proof': formatBytes(cost.proof_bytes),
         'Time limit': timeoutMs && formatMs(timeoutMs),
+        Pool: pool,
       }}
     />
   </Card>

@@ -221,8 +221,11 @@ function TaskFacts(task: TaskOrBatch) {
             </div>
           )),
         'Resubmitted from': task.resubmitted_from && <TaskLink task_id={task.resubmitted_from} />,
+        Priority: task.priority || undefined,
+        Pool: task.pool,
         Worker: task.worker_id,
         Submitted: <Time at={task.created_at} />,
+        Deadline: task.expires_at && <Time at={task.expires_at} />,
         'Time in queue':
           task.attempt > 1 || task.timings_ms ? undefined : formatElapsed(task.created_at, task.started_at),
         Duration: formatElapsed(task.created_at, task.completed_at),

@@ -88,6 +88,7 @@ function Details(worker: WorkerDetails) {
             Identity: worker.identity,
             'Certificate expires': expiresAt ? <Time at={expiresAt} /> : undefined,
             Owners: worker.owners?.join(', ') ?? 'All without dedicated workers',
+            Pool: worker.pool ? `${worker.pool}${worker.pool_only ? ', and only its tasks' : ''}` : undefined,
             Limit: worker.slots_max === null ? undefined : `${plural(worker.slots_max, 'task')} at once`,
             'Invalid proofs': formatCount(worker.bad_proofs),
           }}

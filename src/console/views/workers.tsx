@@ -1,6 +1,6 @@
-/** The Workers page: the present workers, and the records of those that have ended. Only administrators see it. */
+/** The Workers page: the pools, the present workers, and the records of those that have ended. Only administrators see it. */
 import { Link } from 'wouter';
-import type { ClusterStatus, ClusterWorker } from '../../client/index.ts';
+import type { ClusterStatus, ClusterWorker, Pool } from '../../client/index.ts';
 import { backendNote, describeBackend, describeNotes } from '../../common/worker-facts.ts';
 import { SLOW_POLL_MS, useAccess } from '../api.ts';
 import { Bar, Button, Card, type Column, Empty, Page, Paged, Status, Table } from '../components.tsx';
@@ -17,6 +17,7 @@ export const WorkersView = () => (
       <Cluster>
         {(status) => (
           <>
+            {status.pools.length > 0 && <Pools {...status} />}
             <CurrentWorkers {...status} />
             {status.ended_count > 0 && <EndedWorkers {...status} />}
           </>
@@ -55,6 +56,33 @@ const BACKEND_COLUMN: Column<ClusterWorker> = {
   title: 'Backend',
   cell: ({ backends, kernel }) => describeBackend(backends, kernel) || undefined,
 };
+
+const Pools = ({ pools, is_stale: isStale }: ClusterStatus) => (
+  <Card title="Pools" note="pending counts the tasks that name the pool">
+    <Table
+      rows={pools}
+      keyOf={({ name }) => name}
+      columns={[
+        { title: 'Pool', cell: ({ name }) => <b>{name}</b> },
+        { title: 'Slots in use', cell: (pool) => (isStale ? undefined : <Slots {...pool} />) },
+        ...Object.entries({ Workers: 'workers', Pending: 'pending', 'Workers wanted': 'workers_wanted' } as const).map(
+          ([title, field]): Column<Pool> => ({
+            title,
+            className: 'number',
+            cell: (pool) => (isStale ? undefined : formatCount(pool[field])),
+          }),
+        ),
+      ]}
+    />
+  </Card>
+);
+
+const Slots = ({ name, used, slots }: Pick<Pool, 'name' | 'used' | 'slots'>) => (
+  <span className="gauge">
+    <Bar label={`Occupied slots of ${name}`} total={slots} parts={{ busy: Math.min(used, slots) }} />
+    {used} / {slots}
+  </span>
+);
 
 function CurrentWorkers(status: ClusterStatus) {
   const { is_stale: isStale } = status;
@@ -102,17 +130,7 @@ function CurrentWorkers(status: ClusterStatus) {
             },
             {
               title: 'Slots in use',
-              cell: ({ worker_id: workerId, used, slots }) =>
-                isStale ? undefined : (
-                  <span className="gauge">
-                    <Bar
-                      label={`Occupied slots of ${workerId}`}
-                      total={slots}
-                      parts={{ busy: Math.min(used, slots) }}
-                    />
-                    {used} / {slots}
-                  </span>
-                ),
+              cell: (worker) => (isStale ? undefined : <Slots name={worker.worker_id} {...worker} />),
             },
             {
               title: 'Last minute',
@@ -188,6 +206,12 @@ function WorkerStatus(worker: ClusterWorker) {
       {describeNotes(worker.notes).map(({ label }) => (
         <small key={label}>{label}</small>
       ))}
+      {worker.pool && (
+        <small>
+          pool {worker.pool}
+          {worker.pool_only && ' only'}
+        </small>
+      )}
       {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );

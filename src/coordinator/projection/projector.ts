@@ -49,10 +49,18 @@ const BACKOFF = { initialMs: 100, capMs: 5_000 };
 export const blocksLeadership = ({ code }: ZkraftError): boolean =>
   code === 'foreign_cluster' || code === 'log_corrupt' || code === 'schema_outdated';
 
+/** A lease that has ended without a proof. */
+export interface Charge {
+  readonly workerId: string;
+  readonly provingMs: number;
+  /** False if the task was cancelled, preempted or returned, or has expired. */
+  readonly hasFailed: boolean;
+}
+
 export class Projector {
   readonly #options: ProjectorOptions;
-  /** The unwritten proving time of leases that ended without a proof, by task ID. It is not replicated. */
-  readonly #chargedMs = new Map<string, number>();
+  /** The unwritten charges, by task ID. They are not replicated. */
+  readonly #charges = new Map<string, Charge>();
   #cluster: ClusterRow | undefined;
   /** Whether the database must be claimed again before the next write. Set after a failure, and periodically. */
   #needsClaim = false;
@@ -121,13 +129,13 @@ export class Projector {
       await replica.propose({ kind: 'projected', upto: row.cursor });
     }
     // Forget the charges of a batch whose response was lost.
-    for (const id of this.#chargedMs.keys()) if (!replica.state.outbox.has(id)) this.#chargedMs.delete(id);
+    for (const id of this.#charges.keys()) if (!replica.state.outbox.has(id)) this.#charges.delete(id);
     this.#cluster = row;
   }
 
-  /** Adds the time of a lease that has just ended without a proof to the task's cost and the owner's usage, with the task's next write. */
-  charge(taskId: string, provingMs: number): void {
-    this.#chargedMs.set(taskId, provingMs);
+  /** Adds a lease that has just ended to the task's cost, the owner's usage and the accounts, with the task's next write. */
+  charge(taskId: string, charge: Charge): void {
+    this.#charges.set(taskId, charge);
   }
 
   /** Starts writing the outbox, unless that is already in progress. */
@@ -252,7 +260,7 @@ export class Projector {
     }
     this.#cluster = { ...cluster, cursor: upto };
     for (const { taskId, provingMs } of rows) {
-      if (provingMs !== undefined) this.#chargedMs.delete(taskId);
+      if (provingMs !== undefined) this.#charges.delete(taskId);
     }
     metrics.time('coordinator_projection_seconds', performance.now() - startedMs);
     await this.#recording;
@@ -274,9 +282,7 @@ export class Projector {
       const intervalMs = isUrgent(changes) ? msMin : Math.max(msMin, Math.min(msMax, msPerRow * lastRows));
       const leftMs = (): number => atMs + intervalMs - performance.now();
       if (leftMs() <= 0 || isFull || upto === 0 || this.#closed) {
-        const rows = changes.map(({ task, index }) =>
-          rowOf(task, index, task.provingMs ?? this.#chargedMs.get(task.spec.id)),
-        );
+        const rows = changes.map(({ task, index }) => rowOf(task, index, this.#charges.get(task.spec.id)));
         return { rows, upto };
       }
       const { index } = replica.state;
@@ -343,16 +349,20 @@ function historyOf({ history, tasks, outbox }: CoordinatorState, cursor: number,
 const bytesOf = (text: string | null): Uint8Array | null => (text === null ? null : Buffer.from(text, 'base64'));
 
 /** Converts a task to its database row. `fenceIndex` is the index of the log entry that last changed the task. */
-function rowOf(task: Task, fenceIndex: number, provingMs: number | undefined): TaskProjection {
+function rowOf(task: Task, fenceIndex: number, charge: Charge | undefined): TaskProjection {
   const hasLease = isLive(task) || task.phase === 'completed';
+  const holderId = task.workerId ?? charge?.workerId;
   return {
     taskId: task.spec.id,
     fenceIndex,
-    provingMs,
+    provingMs: task.provingMs ?? charge?.provingMs,
+    holderId,
+    holderPool: task.workerPool,
+    hasFailed: charge?.hasFailed,
     stagesMs: task.stagesMs,
     status: task.phase,
     attempt: task.attempt,
-    workerId: task.workerId,
+    workerId: task.phase === 'pending' ? null : (holderId ?? null),
     leaseEpoch: hasLease ? task.epoch : null,
     assignedAtMs: hasLease ? task.assignedAtMs : null,
     notBeforeMs: task.notBeforeMs,

@@ -1,5 +1,6 @@
 /** Estimates how many workers each pool needs. The leader exports the estimates as a metric for autoscalers. */
-import type { WorkerPool } from '../../common/index.ts';
+import type { WorkerLimits, WorkerPool } from '../../common/index.ts';
+import { mayServe } from '../state/index.ts';
 import type { CircuitView } from './policy.ts';
 
 /** Time within which the wanted workers would clear the queue. */
@@ -11,9 +12,10 @@ export const NO_POOL = '';
 
 type Cost = CircuitView['cost'];
 
-/** The pending tasks of one owner and circuit, and the estimated time for which each occupies a slot. */
+/** The pending tasks of one lane and circuit, and the estimated time for which each occupies a slot. */
 export interface QueuedWork {
   readonly owner: string;
+  readonly pool?: string | undefined;
   /** Whether only workers that are limited to the owner may receive the tasks. */
   readonly isDedicated: boolean;
   readonly cost: Cost;
@@ -40,16 +42,23 @@ export interface Demand {
   readonly queuedMs: number;
 }
 
-export type Pool = WorkerPool & { readonly owners?: readonly string[] | undefined };
+/** A pool, or the group `NO_POOL`. Its `workersMax` is 0 unless it is autoscaled. */
+export interface Pool extends WorkerPool {
+  /** The limits that a new worker would have, or the alternatives. */
+  readonly offers: readonly WorkerLimits[];
+}
+
+/** The size of a pool that the Helm chart has not described. Every task then counts, so that its first worker starts. */
+export const UNKNOWN_SIZE = { slots: 1, memoryBytes: Number.POSITIVE_INFINITY };
 
 /**
  * Estimates the workers needed to run the current assignments and to clear the queue within a minute. A proof that takes
  * longer counts as one slot, because it cannot use more. Assignments count because the queue is empty while the workers
  * keep up with the load, and an estimate of zero would make an autoscaler remove those workers.
  *
- * A task counts for only one pool, so that one task does not start a worker in each. Among the pools that could run it,
- * those that are limited to owners fill up first, and then those with the least memory. A task that suits no pool counts
- * for `NO_POOL`, unless it is too large for every worker there.
+ * A task counts for only one pool, so that one task does not start a worker in each. If it names none, the autoscaled pools
+ * that could run it fill up in turn: first those that are limited to owners, and then those with the least memory. Without
+ * such a pool, it counts for `NO_POOL`, or if those workers cannot run it, for the first other pool that can.
  *
  * While the network is saturated, pending tasks ask only for a first worker, unless their proofs are slow.
  */
@@ -60,21 +69,21 @@ export function estimateDemand(
   isSaturated = false,
 ): Demand {
   const present = workers.filter(({ isEligible }) => isEligible);
-  const ordered = pools
-    .map((pool) => withLoad(pool, present))
-    .sort(
-      (a, b) => Number(!a.owners) - Number(!b.owners) || a.memoryBytes - b.memoryBytes || (a.name < b.name ? -1 : 1),
-    );
-  // Without workers, their size is unknown. Every task then counts, so that an autoscaler starts the first worker.
-  const sizes = present.filter(({ pool }) => pool === NO_POOL).map(({ memoryBytes }) => memoryBytes);
-  const memoryBytes = sizes.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...sizes);
-  const rest = withLoad({ name: NO_POOL, slots: 1, memoryBytes, workersMax: Number.POSITIVE_INFINITY }, present);
+  const isShared = ({ offers }: Pool): number => Number(offers.some(({ owners }) => owners === undefined));
+  const unpooled: Pool = { name: NO_POOL, ...UNKNOWN_SIZE, workersMax: 0, offers: [{}] };
+  const ordered = (pools.some(({ name }) => name === NO_POOL) ? pools : [unpooled, ...pools])
+    .toSorted((a, b) => isShared(a) - isShared(b) || a.memoryBytes - b.memoryBytes || (a.name < b.name ? -1 : 1))
+    .map((pool) => withLoad(pool, present));
 
   let queuedMs = 0;
-  for (const { owner, isDedicated, cost, tasks, proofMs } of queue) {
-    const canRun = (pool: Pool): boolean =>
-      pool.workersMax > 0 && (pool.owners?.includes(owner) ?? !isDedicated) && proofsAtOnce(pool, cost) >= 1;
-    const able = (ordered.some(canRun) ? ordered : [rest]).filter(canRun);
+  for (const work of queue) {
+    const { cost, tasks, proofMs } = work;
+    const suitable = ordered.filter(
+      (pool) => pool.offers.some((limits) => mayServe(limits, work)) && proofsAtOnce(pool, cost) >= 1,
+    );
+    const autoscaled = suitable.filter(({ workersMax }) => workersMax > 0);
+    const fallback = suitable.find(({ name }) => name === NO_POOL) ?? suitable[0];
+    const able = autoscaled.length > 0 || fallback === undefined ? autoscaled : [fallback];
     if (able.length > 0) queuedMs += tasks * proofMs;
     let slots = (tasks * Math.min(proofMs, DRAIN_MS)) / DRAIN_MS;
     if (isSaturated && proofMs < SLOW_PROOF_MS) slots = able.some(({ load }) => load > 0) ? 0 : Math.min(slots, 1);
@@ -85,22 +94,27 @@ export function estimateDemand(
       slots -= taken;
     }
   }
-  const wantedBy = ({ name, load }: typeof rest): number => {
+  const wantedBy = ({ name, load }: (typeof ordered)[number]): number => {
     // A sum of fractions can exceed a whole number by a rounding error.
     const needed = Math.max(0, Math.ceil(load - 1e-9));
     // An autoscaler counts an ineligible worker as a replica, so a pool with work needs another in its place.
     return needed > 0 ? needed + workers.filter(({ pool, isEligible }) => pool === name && !isEligible).length : 0;
   };
-  return { workers: new Map([rest, ...ordered].map((pool) => [pool.name, wantedBy(pool)])), queuedMs };
+  return {
+    workers: new Map(ordered.toSorted((a, b) => (a.name < b.name ? -1 : 1)).map((pool) => [pool.name, wantedBy(pool)])),
+    queuedMs,
+  };
 }
 
-/** Adds the number of workers that a pool's assignments occupy. The slots of present workers replace the declared ones. */
+/** Adds the number of workers that a pool's assignments occupy. Present workers give the slots, and an unknown memory. */
 function withLoad(pool: Pool, present: readonly PresentWorker[]): Pool & { load: number } {
   const workers = present.filter((worker) => worker.pool === pool.name);
   const shareOf = (worker: PresentWorker): number =>
     Math.min(1, sum(worker.assignments.map((cost) => 1 / Math.max(1, proofsAtOnce(worker, cost)))));
   const slots = workers.length === 0 ? pool.slots : sum(workers.map((worker) => worker.slots)) / workers.length;
-  return { ...pool, slots, load: sum(workers.map(shareOf)) };
+  const isMeasured = pool.memoryBytes === UNKNOWN_SIZE.memoryBytes && workers.length > 0;
+  const memoryBytes = isMeasured ? Math.max(...workers.map((worker) => worker.memoryBytes)) : pool.memoryBytes;
+  return { ...pool, slots, memoryBytes, load: sum(workers.map(shareOf)) };
 }
 
 /** Returns how many proofs of a circuit the slots and the memory of a worker allow. It is below 1 if none fits. */

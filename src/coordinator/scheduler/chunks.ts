@@ -11,7 +11,7 @@
 import { LRUCache } from 'lru-cache';
 import { QUICK_PROOF_MS } from '../../common/index.ts';
 import { CHUNK_SIZE_MAX, WORKER_LEASES_BASE } from '../../common/rpc/index.ts';
-import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
+import { type LaneKey, laneName, type ReadyTask, type ScheduledVersion } from '../../store/index.ts';
 import { failureRuleOf } from '../../tasks/index.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
@@ -142,12 +142,13 @@ interface Group {
  * that setting can change between two queries of a pass.
  */
 const groupOf = (row: ReadyTask): string =>
-  `${row.groupKey}/${row.isDedicated}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
+  `${row.groupKey}/${row.isDedicated}/${row.pool ?? ''}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
 
 /** Returns whether `groupOf` is equal for two tasks, at a fraction of the cost of building the keys. */
 const isSameGroup = (a: ReadyTask, b: ReadyTask): boolean =>
   a.groupKey === b.groupKey &&
   a.isDedicated === b.isDedicated &&
+  a.pool === b.pool &&
   a.priority === b.priority &&
   a.payload.kind === b.payload.kind &&
   a.circuitId === b.circuitId &&
@@ -168,8 +169,8 @@ function firstAllowed(chunks: readonly Chunk[], allow: WorkerFilter): Chunk | un
 export class ChunkPlan {
   readonly #groups = new Map<string, Group>();
   readonly #chunks: Chunk[] = [];
-  /** Number of tasks that the chunks can still take, by owner and by circuit digest. */
-  readonly #ownerRoom = new Map<string, number>();
+  /** Number of tasks that the chunks can still take, by lane and by circuit digest. */
+  readonly #laneRoom = new Map<string, number>();
   readonly #circuitRoom = new Map<string, number>();
   #tasks = 0;
   /** The group that was found last, to which the next task usually belongs too. */
@@ -179,8 +180,8 @@ export class ChunkPlan {
     return this.#tasks;
   }
 
-  hasRoomForOwner(owner: string): boolean {
-    return (this.#ownerRoom.get(owner) ?? 0) > 0;
+  hasRoomForLane(lane: LaneKey): boolean {
+    return (this.#laneRoom.get(laneName(lane)) ?? 0) > 0;
   }
 
   hasRoomForCircuit(circuitDigest: string): boolean {
@@ -236,8 +237,10 @@ export class ChunkPlan {
     this.#tasks += 1;
   }
 
-  #addRoom({ owner, circuitDigest }: ReadyTask, tasks: number): void {
-    this.#ownerRoom.set(owner, (this.#ownerRoom.get(owner) ?? 0) + tasks);
+  #addRoom(row: ReadyTask, tasks: number): void {
+    const { circuitDigest } = row;
+    const lane = laneName(row);
+    this.#laneRoom.set(lane, (this.#laneRoom.get(lane) ?? 0) + tasks);
     this.#circuitRoom.set(circuitDigest, (this.#circuitRoom.get(circuitDigest) ?? 0) + tasks);
   }
 
@@ -258,7 +261,7 @@ export class ChunkPlan {
     this.#groups.clear();
     this.#recent = undefined;
     this.#tasks = 0;
-    this.#ownerRoom.clear();
+    this.#laneRoom.clear();
     this.#circuitRoom.clear();
     return this.#chunks.splice(0);
   }

@@ -8,8 +8,10 @@
  * An owner that becomes backlogged starts level with the owners that are being served. Idle time therefore earns no
  * credit, and the owner's first task does not wait for another owner's backlog.
  *
- * Only time on shared workers is charged. Owners whose tags advanced on separate workers could not be compared.
+ * Owners whose tags advanced on separate workers could not be compared. An owner's own tag is therefore charged only for
+ * shared workers, its lane's tag for the workers that take only the tasks of that pool, and nothing for limited workers.
  */
+import type { LaneKey } from '../../store/index.ts';
 import { Heap } from './heap.ts';
 import { ReadyMarks } from './ready-scan.ts';
 
@@ -19,36 +21,54 @@ import { ReadyMarks } from './ready-scan.ts';
  */
 export const CREDIT_MS_MAX = 10_000;
 
-/** The scheduler's record of one owner. */
-export interface Account {
-  readonly owner: string;
-  readonly marks: ReadyMarks;
+/** An account or a lane, as far as it is charged for proving time. */
+export interface Payer extends LaneKey {
   tag: number;
-  /** Whether the owner may have ready tasks. */
+  /** Number of tasks whose charges are not yet settled. */
+  unsettled: number;
+}
+
+/** The scheduler's record of one owner. */
+export interface Account extends Payer {
+  /** The owner's lanes, by pool. */
+  readonly lanes: Map<string | undefined, Lane>;
+  /** Whether one of the lanes is backlogged. */
   isBacklogged: boolean;
   /** Sequence number of the activation that made the owner backlogged. At equal tags, the earlier owner goes first. */
   since: number;
-  /** Sequence number of the owner's latest activation. */
-  activation: number;
-  /** Number of tasks whose charges are not yet settled. */
-  unsettled: number;
-  /** Number of extra rows that the next scan reads to fill chunks: twice the tasks that joined one in the last scan. */
-  chunkRows: number;
   /** Whether the owner had dedicated workers at its last scan since `reload`. This only saves queries. */
   isDedicated: boolean;
   /** Sequence number of the owner's latest chunk on a worker that is limited to owners. */
   limitedTurn: number;
 }
 
+/** The scheduler's record of an owner's tasks that name one pool, or none. */
+export interface Lane extends Payer {
+  readonly account: Account;
+  readonly marks: ReadyMarks;
+  /** Whether the lane may have ready tasks. */
+  isBacklogged: boolean;
+  /** Sequence number of the lane's latest activation. */
+  activation: number;
+  /** Number of extra rows that the next scan reads to fill chunks: twice the tasks that joined one in the last scan. */
+  chunkRows: number;
+}
+
+/** Returns an empty order of turns, in which the lowest key goes first. */
+export const newTurns = (): Heap<Account> => new Heap((a, b) => a.since < b.since);
+
 export class FairQueue {
   readonly #accounts = new Map<string, Account>();
   /** The backlogged owners, except those that the current pass has set aside. */
-  readonly #turns = new Heap<Account>((a, b) => a.since < b.since);
+  readonly #turns = newTurns();
   readonly #setAside = new Set<Account>();
-  readonly #charges = new Map<string, { readonly account: Account; readonly estimatedMs: number; chargedMs: number }>();
+  /** The backlogged lanes of each pool that has any. */
+  readonly #poolLanes = new Map<string, Set<Lane>>();
+  readonly #charges = new Map<string, { readonly payer: Payer; readonly estimatedMs: number; chargedMs: number }>();
   #weights: ReadonlyMap<string, number> = new Map();
-  /** The highest tag at which an owner has been served. */
+  /** The highest tag at which an owner has been served, and the same for the lanes of each pool. */
   #virtualMs = 0;
+  readonly #poolVirtualMs = new Map<string, number>();
   /** The last sequence number given to an activation or a limited turn. */
   #sequence = 0;
 
@@ -66,11 +86,16 @@ export class FairQueue {
     return this.#accounts.get(owner)?.isBacklogged === true;
   }
 
-  /** Returns whether an owner's turn on the shared workers comes before that of each rival. */
-  precedes(owner: string, rivals: readonly string[]): boolean {
-    const tag = this.#accounts.get(owner)?.tag ?? this.#servedTag;
-    const accounts = rivals.flatMap((rival) => this.#accounts.get(rival) ?? []);
-    return accounts.every((rival) => rival.isDedicated || rival.tag >= tag);
+  laneOf({ owner, pool }: LaneKey): Lane | undefined {
+    return this.#accounts.get(owner)?.lanes.get(pool);
+  }
+
+  /** Returns whether a lane's turn comes before that of each rival, on the shared workers or on those of its pool alone. */
+  precedes(key: LaneKey, rivals: readonly Lane[], isPoolOnly = false): boolean {
+    const tagOf = (lane: Lane): number => (isPoolOnly ? lane : lane.account).tag;
+    const lane = this.laneOf(key);
+    const tag = lane === undefined ? this.#servedTag : tagOf(lane);
+    return rivals.every((rival) => tagOf(rival) >= tag);
   }
 
   /** The owner whose turn it is. */
@@ -83,10 +108,21 @@ export class FairQueue {
     return this.#turns.lowest(count);
   }
 
-  /** Returns those of the owners that are backlogged, least recently served by a limited worker first. */
-  limitedTurns(owners: readonly string[]): Account[] {
-    const accounts = owners.map((owner) => this.#accounts.get(owner)).filter((account) => account !== undefined);
-    return accounts.filter(({ isBacklogged }) => isBacklogged).sort((a, b) => a.limitedTurn - b.limitedTurn);
+  /** Returns the accounts of those of the owners that are backlogged. */
+  backlogged(owners: readonly string[]): Account[] {
+    return owners.flatMap((owner) => this.#accounts.get(owner) ?? []).filter(({ isBacklogged }) => isBacklogged);
+  }
+
+  /** The pools that have backlogged lanes. */
+  get waitingPools(): string[] {
+    return [...this.#poolLanes.keys()];
+  }
+
+  /** Returns the owners that have a backlogged lane in a pool, after limiting the credit of those lanes. */
+  waitingFor(pool: string): Account[] {
+    const lanes = [...(this.#poolLanes.get(pool) ?? [])];
+    for (const lane of lanes) lane.tag = Math.max(lane.tag, this.#virtualMsOf(lane) - CREDIT_MS_MAX);
+    return lanes.map(({ account }) => account);
   }
 
   /** Records that an owner receives a slot of a limited worker. */
@@ -95,23 +131,35 @@ export class FairQueue {
     account.limitedTurn = this.#sequence;
   }
 
-  /** Records that an owner may have ready tasks. */
-  activate(owner: string): Account {
+  /** Records that a lane may have ready tasks. */
+  activate({ owner, pool }: LaneKey): Lane {
     const account = this.#accounts.get(owner) ?? newAccount(owner);
+    const lane = account.lanes.get(pool) ?? newLane(account, pool);
     this.#accounts.set(owner, account);
+    account.lanes.set(pool, lane);
     this.#sequence += 1;
-    account.activation = this.#sequence;
-    if (account.isBacklogged) return account;
+    lane.activation = this.#sequence;
+    if (!lane.isBacklogged && pool !== undefined) {
+      lane.tag = Math.max(lane.tag, this.#virtualMsOf(lane));
+      this.#poolLanes.set(pool, (this.#poolLanes.get(pool) ?? new Set<Lane>()).add(lane));
+    }
+    lane.isBacklogged = true;
+    if (account.isBacklogged) return lane;
     account.isBacklogged = true;
-    account.since = account.activation;
+    account.since = lane.activation;
     account.tag = Math.max(account.tag, this.#servedTag);
     this.#turns.set(account, account.tag);
-    return account;
+    return lane;
   }
 
-  /** Records that an owner has no ready tasks. */
-  deactivate(account: Account): void {
-    account.isBacklogged = false;
+  /** Records that a lane has no ready tasks. */
+  deactivate(lane: Lane): void {
+    const { account, pool = '' } = lane;
+    lane.isBacklogged = false;
+    this.#poolLanes.get(pool)?.delete(lane);
+    if (this.#poolLanes.get(pool)?.size === 0) this.#poolLanes.delete(pool);
+    account.isBacklogged = [...account.lanes.values()].some(({ isBacklogged }) => isBacklogged);
+    if (account.isBacklogged) return;
     this.#setAside.delete(account);
     this.#turns.delete(account);
   }
@@ -132,31 +180,39 @@ export class FairQueue {
   }
 
   /**
-   * Activates the owners that have pending tasks, makes their scans start at the head of the queue, and replaces the
-   * weights. An owner without a weight has weight 1. Forgets idle owners that owe nothing.
+   * Activates the lanes that have pending tasks, makes all scans start at the head of the queue, and replaces the weights.
+   * An owner without a weight has weight 1. Forgets idle owners that owe nothing.
    */
-  reload(owners: readonly string[], weights: ReadonlyMap<string, number>): void {
+  reload(lanes: readonly LaneKey[], weights: ReadonlyMap<string, number>): void {
     this.#weights = weights;
-    for (const owner of owners) this.activate(owner);
+    for (const lane of lanes) this.activate(lane);
     const isIdle = !this.hasBacklog;
+    const owesNothing = (payer: Payer): boolean =>
+      payer.unsettled === 0 && (isIdle || payer.tag <= this.#virtualMsOf(payer));
     for (const account of this.#accounts.values()) {
-      account.marks.clear();
+      for (const { marks } of account.lanes.values()) marks.clear();
       account.isDedicated = false;
-      if (account.isBacklogged || account.unsettled > 0) continue;
-      const owesNothing = isIdle || account.tag <= this.#virtualMs;
-      if (owesNothing) this.#accounts.delete(account.owner);
+      if (!account.isBacklogged && [account, ...account.lanes.values()].every(owesNothing))
+        this.#accounts.delete(account.owner);
     }
   }
 
-  /** Advances the virtual time to the tag of an owner that receives a slot. */
-  serve({ tag }: Account): void {
-    this.#virtualMs = Math.max(this.#virtualMs, tag);
+  #virtualMsOf({ pool }: Payer): number {
+    return pool === undefined ? this.#virtualMs : (this.#poolVirtualMs.get(pool) ?? 0);
   }
 
-  /** Charges an owner for proving time. A negative time is a refund. */
-  charge(account: Account, ms: number): void {
-    account.tag += ms / (this.#weights.get(account.owner) ?? 1);
-    if (this.#turns.has(account)) this.#turns.set(account, account.tag);
+  /** Advances the virtual time to the tag of a payer that receives a slot. */
+  serve(payer: Payer): void {
+    const virtualMs = Math.max(this.#virtualMsOf(payer), payer.tag);
+    if (payer.pool === undefined) this.#virtualMs = virtualMs;
+    else this.#poolVirtualMs.set(payer.pool, virtualMs);
+  }
+
+  /** Charges for proving time. A negative time is a refund. */
+  charge(payer: Payer, ms: number): void {
+    payer.tag += ms / (this.#weights.get(payer.owner) ?? 1);
+    const account = this.#accounts.get(payer.owner);
+    if (account === payer && this.#turns.has(account)) this.#turns.set(account, account.tag);
   }
 
   /** Like `charge`, by name. Ignores an owner that has no account. */
@@ -165,14 +221,14 @@ export class FairQueue {
     if (account !== undefined) this.charge(account, ms);
   }
 
-  /** Charges an owner `estimatedMs` for each task that is being leased. The caller must eventually `settle` each. */
-  chargeTasks(account: Account, tasks: readonly { readonly id: string }[], estimatedMs: number): void {
+  /** Charges `estimatedMs` for each task that is being leased. The caller must eventually `settle` each. */
+  chargeTasks(payer: Payer, tasks: readonly { readonly id: string }[], estimatedMs: number): void {
     for (const { id } of tasks) {
       this.settle(id, undefined);
-      this.#charges.set(id, { account, estimatedMs, chargedMs: estimatedMs });
+      this.#charges.set(id, { payer, estimatedMs, chargedMs: estimatedMs });
     }
-    account.unsettled += tasks.length;
-    this.charge(account, tasks.length * estimatedMs);
+    payer.unsettled += tasks.length;
+    this.charge(payer, tasks.length * estimatedMs);
   }
 
   /** Charges a running task for `runningMs` in total, if that exceeds its estimate. */
@@ -180,7 +236,7 @@ export class FairQueue {
     const charged = this.#charges.get(taskId);
     if (charged === undefined) return;
     const ms = Math.max(charged.estimatedMs, runningMs);
-    this.charge(charged.account, ms - charged.chargedMs);
+    this.charge(charged.payer, ms - charged.chargedMs);
     charged.chargedMs = ms;
   }
 
@@ -189,20 +245,30 @@ export class FairQueue {
     const charged = this.#charges.get(taskId);
     if (charged === undefined) return;
     this.#charges.delete(taskId);
-    charged.account.unsettled -= 1;
-    this.charge(charged.account, (measuredMs ?? charged.estimatedMs) - charged.chargedMs);
+    charged.payer.unsettled -= 1;
+    this.charge(charged.payer, (measuredMs ?? charged.estimatedMs) - charged.chargedMs);
   }
 }
 
 const newAccount = (owner: string): Account => ({
   owner,
-  marks: new ReadyMarks(owner),
   tag: Number.NEGATIVE_INFINITY,
+  unsettled: 0,
+  lanes: new Map(),
   isBacklogged: false,
   since: 0,
-  activation: 0,
-  unsettled: 0,
-  chunkRows: 0,
   isDedicated: false,
   limitedTurn: 0,
+});
+
+const newLane = (account: Account, pool: string | undefined): Lane => ({
+  owner: account.owner,
+  pool,
+  tag: Number.NEGATIVE_INFINITY,
+  unsettled: 0,
+  account,
+  marks: new ReadyMarks({ owner: account.owner, pool }),
+  isBacklogged: false,
+  activation: 0,
+  chunkRows: 0,
 });

@@ -194,9 +194,9 @@ export class Fleet {
   }
 
   /** Returns the scheduler's view of a task in the replicated state, without its failures. */
-  taskViewOf({ owner, isDedicated, circuitDigest, payload }: TaskSpec): TaskView {
+  taskViewOf({ owner, isDedicated, pool, circuitDigest, payload }: TaskSpec): TaskView {
     const cost = this.#options.catalog.cached(circuitDigest)?.cost ?? NO_COST;
-    return { owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: [] };
+    return { owner, isDedicated, pool, circuitDigest, cost, kind: payload.kind, failures: [] };
   }
 
   /** Yields the workers that could receive the task if they were idle. */
@@ -292,6 +292,8 @@ export class Fleet {
       freeTaskBytes: WORKER_TASK_BYTES_MAX,
       taskKinds: worker.taskKinds,
       owners: worker.owners,
+      pool: worker.pool,
+      isPoolOnly: worker.isPoolOnly,
       cachedCircuits: observed.cachedCircuits,
       loadedCircuits: observed.loadedCircuits,
       isConnected,

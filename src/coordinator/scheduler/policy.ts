@@ -35,6 +35,8 @@ export interface TaskView extends CircuitView {
   readonly owner: string;
   /** Whether the task may go only to workers whose invitation names its owner. */
   readonly isDedicated?: boolean | undefined;
+  /** The pool whose workers alone may receive the task. */
+  readonly pool?: string | undefined;
   readonly kind: string;
   /** Default: 0. */
   readonly priority?: number;
@@ -84,6 +86,9 @@ export interface WorkerView {
   readonly taskKinds: readonly string[];
   /** The only owners whose tasks the worker may receive. Absent for a shared worker. */
   readonly owners?: readonly string[] | undefined;
+  /** The worker's pool, and whether it receives only the tasks of that pool. */
+  readonly pool?: string | undefined;
+  readonly isPoolOnly?: boolean | undefined;
   /** Digests of the circuits on the worker's disk. */
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
@@ -108,7 +113,10 @@ export interface SchedulingPolicy {
    * Returns whether the worker could run the task if the worker were idle. The worker's backend does not matter, because
    * the leader verifies every proof.
    */
-  canRun(task: TaskView, worker: WorkerVersion & Pick<WorkerView, 'owners' | 'taskKinds' | 'memoryBytes'>): boolean;
+  canRun(
+    task: TaskView,
+    worker: WorkerVersion & Pick<WorkerView, 'owners' | 'pool' | 'isPoolOnly' | 'taskKinds' | 'memoryBytes'>,
+  ): boolean;
   /** Returns the reason why a worker's protocol or version keeps it from getting tasks, if one does. */
   versionProblem(worker: WorkerVersion): readonly [problem: string, remedy: string] | undefined;
   /**

@@ -10,12 +10,20 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
-import { type ReadyKey, type ReadyTask, readyFromStart, type SchedulingStore } from '../../store/index.ts';
+import {
+  type LaneKey,
+  laneName,
+  type ReadyKey,
+  type ReadyTask,
+  readyFromStart,
+  type SchedulingStore,
+} from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { assignmentsOf, type LeaseRef, type LiveTask, liveLease, logFieldsIn } from '../state/index.ts';
+import { assignmentsOf, type LeaseRef, type LiveTask, liveLease, logFieldsIn, mayServe } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
+import type { Lane } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { NO_COST, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
@@ -32,7 +40,7 @@ import type { WorkerSpeeds } from './speeds.ts';
 
 export interface PreemptorOptions {
   readonly replica: Pick<Replica, 'state' | 'propose'>;
-  readonly store: Pick<SchedulingStore, 'readyOwners'>;
+  readonly store: Pick<SchedulingStore, 'readyLanes'>;
   readonly scheduler: Scheduler;
   readonly policy: SchedulingPolicy;
   readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached'>;
@@ -46,20 +54,20 @@ export interface PreemptorOptions {
 }
 
 export const PREEMPTION_INTERVAL_MS = 500;
-/** Maximum number of owners that one round considers, and of tasks that it considers for each of them. */
-const OWNERS_MAX = 8;
+/** Maximum number of lanes that one round considers, and of tasks that it considers for each of them. */
+const LANES_MAX = 8;
 const TASKS_MAX = 4;
-/** A search for urgent tasks covers this many owners. The pause after it is a multiple of the time that it took. */
-const URGENT = { ownersMax: 32, pauseMsMin: 50, pauseFactor: 4 };
+/** A search for urgent tasks covers this many lanes. The pause after it is a multiple of the time that it took. */
+const URGENT = { lanesMax: 32, pauseMsMin: 50, pauseFactor: 4 };
 
 export class Preemptor {
   readonly #options: PreemptorOptions;
-  /** The owners with pending tasks, each with the time at which it began to wait or was last considered. */
-  #waitingSinceMs = new Map<string, number>();
+  /** The lanes with pending tasks by name, each with the time at which it began to wait or was last considered. */
+  #waiting = new Map<string, { readonly lane: LaneKey; sinceMs: number }>();
   /** The time of each owner's last preemption. */
   readonly #preemptedMs = new LRUCache<string, number>({ max: 1_024 });
-  /** The owners that may have urgent tasks. */
-  readonly #noticed = new Set<string>();
+  /** The lanes that may have urgent tasks, by name. */
+  readonly #noticed = new Map<string, LaneKey>();
   #isRunning = false;
   #isLending = false;
 
@@ -79,9 +87,9 @@ export class Preemptor {
     this.#isRunning = false;
   }
 
-  /** Looks for urgent tasks of the owners. */
-  noticeTasks(owners: Iterable<string>): void {
-    for (const owner of owners) this.#noticed.add(owner);
+  /** Looks for urgent tasks in the lanes. */
+  noticeTasks(lanes: readonly LaneKey[]): void {
+    for (const lane of lanes) this.#noticed.set(laneName(lane), lane);
     if (!this.#isLending) void this.#lendToNoticed();
   }
 
@@ -89,63 +97,68 @@ export class Preemptor {
     const { now, logger } = this.#options;
     this.#isLending = true;
     while (this.#noticed.size > 0) {
-      const owners = [...this.#noticed].slice(0, URGENT.ownersMax);
-      for (const owner of owners) this.#noticed.delete(owner);
+      const lanes = [...this.#noticed.values()].slice(0, URGENT.lanesMax);
+      for (const lane of lanes) this.#noticed.delete(laneName(lane));
       const startedMs = now();
-      await this.#lendToUrgent(owners).catch((err) => logger.debug({ err }, 'could not look for urgent tasks'));
+      await this.#lendToUrgent(lanes).catch((err) => logger.debug({ err }, 'could not look for urgent tasks'));
       await sleep(Math.max(URGENT.pauseMsMin, URGENT.pauseFactor * (now() - startedMs)), undefined, { ref: false });
     }
     this.#isLending = false;
   }
 
-  /** Lends a spare slot for each owner's most urgent task. The slot costs a turn, so no waiting owner may be due first. */
-  async #lendToUrgent(owners: readonly string[]): Promise<void> {
+  /** Lends a spare slot for each lane's most urgent task. The slot costs a turn, so no waiting owner may be due first. */
+  async #lendToUrgent(lanes: readonly LaneKey[]): Promise<void> {
     const { replica, store, scheduler, policy, fleet, evicted } = this.#options;
-    const levels = this.#urgentLevels(owners);
+    const levels = this.#urgentLevels(lanes);
     if (levels.length === 0) return;
     const window = evicted.open();
     try {
       const rows = await scheduler.readFirst(levels, 1, true);
-      const firstRows = owners.flatMap((owner) => rows.find((row) => row.owner === owner) ?? []);
+      const firstRows = lanes.flatMap((lane) => rows.find((row) => laneName(row) === laneName(lane)) ?? []);
       const urgent = await this.#runnable(firstRows);
       if (urgent.length === 0) return;
-      const waiting = (await store.readyOwners()).owners.filter((owner) => scheduler.fair.isBacklogged(owner));
+      const waiting = (await store.readyLanes()).lanes
+        .flatMap((key) => scheduler.fair.laneOf(key) ?? [])
+        .filter(({ isBacklogged }) => isBacklogged);
       const holdings = this.#holdings();
       const views = fleet.workers();
       for (const { row, task } of urgent) {
-        const { id, owner, priority } = row;
+        const { id, owner, pool, priority } = row;
         if (replica.state.tasks.has(id) || window.has(id) || !scheduler.hasRoom(owner)) continue;
-        const rivals = waiting.filter((other) => other !== owner);
-        const hasTurn = scheduler.fair.precedes(owner, rivals);
-        const isUnclaimed = ({ owners: limitedTo, spareFor }: WorkerView): boolean =>
-          !waiting.includes(spareFor ?? '') &&
-          (limitedTo ? !rivals.some((rival) => limitedTo.includes(rival)) : hasTurn);
-        const workers = policy.candidates(task, views).filter(isUnclaimed);
+        const workers = policy.candidates(task, views).filter((view) => this.#isUnclaimed(view, row, waiting));
         const worker = chooseSpareSlot(task, { workers, holdings, reservations: scheduler.reservations.list() });
         if (worker === undefined) continue;
         scheduler.reservations.addFirst(row, worker.id);
         fleet.lend(worker.id, owner, priority);
         scheduler.wake();
-        this.#noticed.add(owner);
+        this.#noticed.set(laneName(row), { owner, pool });
       }
     } finally {
       window.close();
     }
   }
 
-  /** Returns the heads of the owners' queues for the priorities above their lowest running one. */
-  #urgentLevels(owners: readonly string[]): ReadyKey[] {
+  /** Returns whether a worker's spare slot is neither lent to a waiting owner, nor due to another owner first. */
+  #isUnclaimed(worker: WorkerView, lane: LaneKey, waiting: readonly Lane[]): boolean {
+    const claims = waiting.filter(({ owner, pool, account }) =>
+      mayServe(worker, { owner, pool, isDedicated: account.isDedicated }),
+    );
+    if (claims.some(({ owner }) => owner === worker.spareFor)) return false;
+    const rivals = claims.filter(({ owner }) => owner !== lane.owner);
+    return worker.owners ? rivals.length === 0 : this.#options.scheduler.fair.precedes(lane, rivals, worker.isPoolOnly);
+  }
+
+  /** Returns the heads of the lanes for the priorities above their owners' lowest running one. */
+  #urgentLevels(lanes: readonly LaneKey[]): ReadyKey[] {
     const { replica, scheduler } = this.#options;
-    const lowest = new Map(owners.map((owner) => [owner, Number.POSITIVE_INFINITY]));
+    const lowest = new Map(lanes.map(({ owner }) => [owner, Number.POSITIVE_INFINITY]));
     for (const workerId of replica.state.leases.keys()) {
       for (const { epoch, spec } of assignmentsOf(replica.state, workerId)) {
         const known = lowest.get(spec.owner);
         if (known !== undefined) lowest.set(spec.owner, Math.min(known, scheduler.priorities.get(epoch) ?? 0));
       }
     }
-    return [...lowest].flatMap(([owner, running]) =>
-      readyFromStart(owner).filter(({ priority }) => priority > running),
-    );
+    return lanes.flatMap(readyFromStart).filter(({ owner, priority }) => priority > (lowest.get(owner) as number));
   }
 
   async #round(): Promise<void> {
@@ -158,28 +171,30 @@ export class Preemptor {
     scheduler.reservations.setOverdue(slow.filter(({ ageMs }) => ageMs >= OVERDUE_MS));
     const pastGrace = slow.filter(({ ageMs }) => ageMs >= GRACE_MS);
     fleet.keepLoans(new Set(pastGrace.map(({ workerId }) => workerId)));
-    if (slow.length === 0) return this.#waitingSinceMs.clear();
-    const { owners, weights } = await store.readyOwners();
-    this.noticeTasks(owners);
-    this.#waitingSinceMs = new Map(owners.map((owner) => [owner, this.#waitingSinceMs.get(owner) ?? now()]));
-    const hasRival = (waiting: string) => slow.some(({ owner, ageMs }) => owner !== waiting && ageMs >= GRACE_MS);
-    const due = [...this.#waitingSinceMs]
-      .filter(([owner, sinceMs]) => now() - sinceMs >= GRACE_MS && hasRival(owner))
-      .sort(([, a], [, b]) => a - b);
-    for (const [owner] of due.slice(0, OWNERS_MAX)) {
-      this.#waitingSinceMs.set(owner, now());
+    if (slow.length === 0) return this.#waiting.clear();
+    const { lanes, weights } = await store.readyLanes();
+    this.noticeTasks(lanes);
+    this.#waiting = new Map(
+      lanes.map((lane) => [laneName(lane), this.#waiting.get(laneName(lane)) ?? { lane, sinceMs: now() }]),
+    );
+    const due = [...this.#waiting.values()]
+      .filter(({ lane, sinceMs }) => now() - sinceMs >= GRACE_MS && pastGrace.some(({ owner }) => owner !== lane.owner))
+      .sort((a, b) => a.sinceMs - b.sinceMs);
+    for (const waiting of due.slice(0, LANES_MAX)) {
+      waiting.sinceMs = now();
       // An owner that got a slot may be entitled to another one in the next round.
-      if (await this.#serve(owner, (name) => weights.get(name) ?? 1)) this.#waitingSinceMs.set(owner, now() - GRACE_MS);
+      if (await this.#serve(waiting.lane, (name) => weights.get(name) ?? 1)) waiting.sinceMs = now() - GRACE_MS;
     }
   }
 
-  /** Makes room for one of an owner's next tasks, if the owner is entitled to it. Returns whether it did. */
-  async #serve(owner: string, weightOf: (owner: string) => number): Promise<boolean> {
+  /** Makes room for one of a lane's next tasks, if its owner is entitled to it. Returns whether it did. */
+  async #serve(lane: LaneKey, weightOf: (owner: string) => number): Promise<boolean> {
+    const { owner } = lane;
     const { scheduler, policy, fleet, now } = this.#options;
     if (!scheduler.hasRoom(owner)) return false;
     const window = this.#options.evicted.open();
     try {
-      const rows = await this.#nextTasks(owner);
+      const rows = await this.#nextTasks(lane);
       const sparedMs = (rival: string): number => now() - (this.#preemptedMs.get(rival) ?? Number.NEGATIVE_INFINITY);
       const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf, sparedMs };
       const workers = fleet.workers();
@@ -209,10 +224,10 @@ export class Preemptor {
     }
   }
 
-  /** Reads the first ready tasks of an owner that could run, highest priority first. Unconfirmed faults come last. */
-  async #nextTasks(owner: string): Promise<{ row: ReadyTask; task: TaskView }[]> {
+  /** Reads the first ready tasks of a lane that could run, highest priority first. Unconfirmed faults come last. */
+  async #nextTasks(lane: LaneKey): Promise<{ row: ReadyTask; task: TaskView }[]> {
     const { scheduler } = this.#options;
-    const levels = readyFromStart(owner);
+    const levels = readyFromStart(lane);
     const others = await scheduler.readFirst(levels, TASKS_MAX, true);
     const rows = (others.length > 0 ? others : await scheduler.readFirst(levels, TASKS_MAX, false)).slice(0, TASKS_MAX);
     return await this.#runnable(rows);

@@ -8,7 +8,7 @@
 import { LRUCache } from 'lru-cache';
 import type { SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
-import type { Account, FairQueue } from './fair-queue.ts';
+import type { FairQueue, Lane } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 
 export interface ReadyReaderOptions {
@@ -35,12 +35,12 @@ export class ReadyReader {
     this.#options = options;
   }
 
-  /** Returns the first account, and those of the others that may share its query. */
-  together(accounts: readonly Account[]): readonly Account[] {
-    const isSuspect = ({ owner }: Account) => this.#suspects.has(owner);
-    const [first] = accounts;
-    if (first !== undefined && isSuspect(first)) return [first];
-    return accounts.filter((next) => !isSuspect(next));
+  /** Returns the first lane, and those of the others that may share its query. */
+  together(lanes: readonly Lane[]): readonly Lane[] {
+    const isSuspect = ({ owner }: Lane) => this.#suspects.has(owner);
+    const [first] = lanes;
+    if (first !== undefined && isSuspect(first)) return lanes.filter(({ owner }) => owner === first.owner);
+    return lanes.filter((next) => !isSuspect(next));
   }
 
   /** Returns the latest leased or finished tasks, whose rows are pending until the projection's next write. */

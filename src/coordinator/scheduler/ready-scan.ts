@@ -1,5 +1,5 @@
 /**
- * Iterates over one owner's ready tasks in descending rank order, keeping one page of rows per priority in memory.
+ * Iterates over one lane's ready tasks in descending rank order, keeping one page of rows per priority in memory.
  *
  * The store returns the tasks of each priority oldest first, which is also their rank order. Merging these lists
  * therefore gives the exact overall order, regardless of backlog size. The caller reads the first page of every
@@ -7,6 +7,7 @@
  * needs them is probably working through a long backlog.
  */
 import {
+  type LaneKey,
   type ReadyFilter,
   type ReadyKey,
   type ReadyTask,
@@ -23,7 +24,7 @@ export interface ReadyScanOptions {
   readonly store: Pick<SchedulingStore, 'readyTasks'>;
   readonly rank: SchedulingPolicy['rank'];
   readonly nowMs: number;
-  /** The owner's rows from the first query, which started at `from` and returned at most `pageRows` per priority. */
+  /** The lane's rows from the first query, which started at `from` and returned at most `pageRows` per priority. */
   readonly firstPage: readonly ReadyTask[];
   readonly pageRows: number;
   /** Returns the tasks to omit from the next query. */
@@ -34,7 +35,7 @@ export interface ReadyScanOptions {
   readonly from: readonly ReadyKey[];
 }
 
-/** The progress of a scan through an owner's tasks of one priority. */
+/** The progress of a scan through a lane's tasks of one priority. */
 interface PriorityLevel {
   readonly priority: number;
   rows: readonly ReadyTask[];
@@ -107,7 +108,7 @@ function highest(levels: readonly PriorityLevel[], { rank, nowMs }: ReadyScanOpt
 export const MARK_LAG_MS = 500;
 
 /**
- * Saves a queue position (a mark) for each priority of one owner, so that the next scheduling pass starts after the
+ * Saves a queue position (a mark) for each priority of one lane, so that the next scheduling pass starts after the
  * tasks already leased.
  *
  * PostgreSQL keeps dead index entries until a vacuum, so scanning from the head of the queue would revisit every task
@@ -115,6 +116,7 @@ export const MARK_LAG_MS = 500;
  * mark, so the scheduler clears the marks at each poll, when a retry becomes due and when an assignment fails.
  */
 export class ReadyMarks {
+  readonly #lane: LaneKey;
   readonly #start: readonly ReadyKey[];
   readonly #marks = new Map<number, ReadyKey>();
   /**
@@ -131,8 +133,9 @@ export class ReadyMarks {
   #isFrozen = false;
   #mustOverlap = false;
 
-  constructor(owner: string) {
-    this.#start = readyFromStart(owner);
+  constructor(lane: LaneKey) {
+    this.#lane = lane;
+    this.#start = readyFromStart(lane);
   }
 
   /** Makes the next pass look back by `MARK_LAG_MS`. */
@@ -169,10 +172,10 @@ export class ReadyMarks {
   /**
    * Records that the task just visited is leased or finished, so the saved queue position may advance past that task.
    */
-  consume({ owner, priority, createdAt, id }: ReadyKey): void {
+  consume({ priority, createdAt, id }: ReadyKey): void {
     this.#open.delete(priority);
     if (this.#isFrozen || this.#skipped.has(priority)) return;
-    this.#marks.set(priority, { owner, priority, createdAt, id });
+    this.#marks.set(priority, { priority, createdAt, id, ...this.#lane });
   }
 
   /**

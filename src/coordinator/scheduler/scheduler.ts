@@ -7,9 +7,11 @@
  * cannot keep taking the memory that the skipped task needs. The cost of a pass depends on the number of tasks that it
  * reads, and only logarithmically on the numbers of workers and owners.
  *
- * The free slots of workers that are limited to owners, and lent spare slots, then go to those owners in rotation.
+ * The free slots of workers that are limited to owners, and lent spare slots, then go to those owners in rotation. Those
+ * of workers that are limited to their pool go by the shares of that pool. An owner's tasks are read by lane, and only from
+ * the lanes that can use the slots in question, so tasks that wait for their pool cost a pass nothing.
  *
- * One task passes through `inserted`, `runPass`, `#giveOutSlots`, `#considerHead`, `#place` and `#lease`.
+ * One task passes through `inserted`, `runPass`, `#giveOutSlots`, `#takeTurn`, `#considerHead`, `#place` and `#lease`.
  *
  * Four rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
  * followed by an equally long pause, up to one second; a freed slot triggers no pass if no owner has ready tasks; and
@@ -19,7 +21,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import { FairCache, QUICK_PROOF_MS, SharedResource, ZkraftError } from '../../common/index.ts';
-import type { ReadyFilter, ReadyKey, ReadyTask, ScheduledVersion, SchedulingStore } from '../../store/index.ts';
+import {
+  type LaneKey,
+  laneName,
+  type ReadyFilter,
+  type ReadyKey,
+  type ReadyTask,
+  type ScheduledVersion,
+  type SchedulingStore,
+} from '../../store/index.ts';
 import { claimsUnprovable, isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -37,7 +47,7 @@ import {
 } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
-import { type Account, FairQueue } from './fair-queue.ts';
+import { type Account, FairQueue, type Lane, newTurns, type Payer } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { ReadyReader } from './ready-reader.ts';
@@ -47,10 +57,10 @@ import type { WorkerSpeeds } from './speeds.ts';
 
 export interface SchedulerOptions {
   readonly replica: Pick<Replica, 'state' | 'propose'>;
-  readonly store: Pick<SchedulingStore, 'readyTasks' | 'readyOwners'>;
+  readonly store: Pick<SchedulingStore, 'readyTasks' | 'readyLanes'>;
   readonly encryptionKey: Pick<EncryptionKeyCheck, 'isUsable'>;
   readonly policy: SchedulingPolicy;
-  readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached' | 'prefetch'>;
+  readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached' | 'prefetch' | 'labelOf'>;
   readonly fleet: Fleet;
   readonly evicted: EvictedTasks;
   readonly speeds: Pick<WorkerSpeeds, 'of' | 'estimateMs'>;
@@ -137,15 +147,15 @@ const BLOCKED_LIMITS = { max: 256, ttlMs: 60_000 };
 
 const PRIORITIES_MAX = 10_000;
 
-/** The progress of a pass through one owner's ready tasks. */
+/** The progress of a pass through one lane's ready tasks. */
 interface Scan {
-  readonly account: Account;
+  readonly lane: Lane;
   readonly rows: AsyncGenerator<ReadyTask>;
-  /** The value of `account.activation` before the first query. */
+  /** The value of `lane.activation` before the first query. */
   readonly activation: number;
   /** The next task to consider, or undefined after the last task. */
   head: ReadyTask | undefined;
-  /** Progress towards `SKIPPED_MAX`. If it is not 0, the next pass must scan the owner again. */
+  /** Progress towards `SKIPPED_MAX`. If it is not 0, the next pass must scan the lane again. */
   skipped: number;
   /** Digests of the circuits whose tasks the scan no longer reads. */
   readonly excluded: Set<string>;
@@ -160,17 +170,17 @@ interface Pass {
   readonly plan: ChunkPlan;
   /** The tasks that have left the replicated state during the pass, whose rows may therefore be out of date. */
   readonly window: { has(taskId: string): boolean };
-  readonly scans: Map<Account, Scan>;
+  readonly scans: Map<Lane, Scan>;
   /** The circuits that the pass has looked up, by digest. The value is undefined for a blocked circuit. */
   readonly circuits: Map<string, ScheduledVersion | undefined>;
   /** Digests of the blocked circuits. */
   readonly excluded: Set<string>;
   /** The ID of the reserved worker for each task that had a reservation when the pass started. */
   readonly reserved: Map<string, string>;
-  /** The owners that the pass has served, each with its charge for planned chunks and reservations. */
-  readonly plannedMs: Map<Account, number>;
-  /** The accounts of the owners of planned chunks, by owner. */
-  readonly accounts: Map<string, Account>;
+  /** The payers that the pass has served, each with its charge for planned chunks and reservations. */
+  readonly plannedMs: Map<Payer, number>;
+  /** The lanes of planned chunks, by `laneName`. */
+  readonly lanes: Map<string, Lane>;
   /** Number of chunks leased. */
   leased: number;
 }
@@ -181,6 +191,7 @@ type Placement = 'planned' | 'waiting' | 'ignored';
 export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView => ({
   owner: row.owner,
   isDedicated: row.isDedicated,
+  pool: row.pool,
   circuitDigest: row.circuitDigest,
   cost,
   kind: row.payload.kind,
@@ -191,21 +202,27 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
     row.batchItem !== undefined && row.failures === undefined && cost.witnessMs + cost.proveMs < QUICK_PROOF_MS,
 });
 
-/** Returns whether a worker is not limited to owners. Fair queuing charges only for time on such workers. */
-const isShared = ({ owners }: WorkerView): boolean => owners === undefined;
+/** Returns what fair queuing charges for a lane's time on a worker, if anything. */
+function payerOn({ owners, isPoolOnly }: WorkerView, lane: Lane): Payer | undefined {
+  if (owners !== undefined) return undefined;
+  return isPoolOnly ? lane : lane.account;
+}
 
-/** Creates the scan of an owner whose first page has been read. The scan has no `head` until it is advanced. */
-function createScan(account: Account, activation: number, pass: Pass, options: ReadyScanOptions): Scan {
+/** Selects the lanes that can use the slots which are being given out. */
+type LaneFilter = (lane: Lane) => boolean;
+
+/** Creates the scan of a lane whose first page has been read. The scan has no `head` until it is advanced. */
+function createScan(lane: Lane, activation: number, pass: Pass, options: ReadyScanOptions): Scan {
   const onLevelEnd = (priority: number): void => {
     const omitsOnlyBlockedTasks = scan.excluded.size > 0 && !scan.hasDeferred;
-    if (omitsOnlyBlockedTasks) account.marks.finish(priority);
+    if (omitsOnlyBlockedTasks) lane.marks.finish(priority);
   };
   const filter = (): ReadyFilter => ({
     exceptCircuits: [...scan.excluded],
     exceptUnconfirmed: scan.unconfirmed >= UNCONFIRMED_MAX,
   });
   const scan: Scan = {
-    account,
+    lane,
     rows: scanReady({ ...options, onLevelEnd, filter }),
     activation,
     head: undefined,
@@ -291,11 +308,11 @@ export class Scheduler {
   }
 
   /**
-   * Notifies the scheduler that an owner has new tasks, which the next `runPass` reads. An SQL trigger announces each
+   * Notifies the scheduler that a lane has new tasks, which the next `runPass` reads. An SQL trigger announces each
    * insert with `NOTIFY`. `Leader.#onInserted` in src/coordinator/leader.ts passes the notifications to this method.
    */
-  inserted(owner: string): void {
-    this.fair.activate(owner).marks.inserted();
+  inserted(lane: LaneKey): void {
+    this.fair.activate(lane).marks.inserted();
     this.wake();
   }
 
@@ -412,7 +429,7 @@ export class Scheduler {
     const excluded = await this.#stillBlocked();
     if (this.#mustRescan || this.#mustOfferAllSlots) this.#unusableSlots = 0;
     this.#mustOfferAllSlots = false;
-    if (this.#mustRescan) await this.#reloadOwners();
+    if (this.#mustRescan) await this.#reloadLanes();
     this.isThrottled = false;
     const window = evicted.open();
     const pass: Pass = {
@@ -423,7 +440,7 @@ export class Scheduler {
       excluded,
       reserved: new Map(),
       plannedMs: new Map(),
-      accounts: new Map(),
+      lanes: new Map(),
       leased: 0,
     };
     try {
@@ -442,11 +459,11 @@ export class Scheduler {
     return pass.leased;
   }
 
-  async #reloadOwners(): Promise<void> {
+  async #reloadLanes(): Promise<void> {
     this.#mustRescan = false;
     try {
-      const { owners, weights } = await this.#options.store.readyOwners();
-      this.fair.reload(owners, weights);
+      const { lanes, weights } = await this.#options.store.readyLanes();
+      this.fair.reload(lanes, weights);
     } catch (error) {
       this.#mustRescan = true;
       throw error;
@@ -467,62 +484,96 @@ export class Scheduler {
       this.reservations.delete(row.id);
       if (!this.#results.hasRoom(row.owner)) continue;
       pass.reserved.set(row.id, workerId);
-      const account = this.fair.activate(row.owner);
-      this.#placeIfRunnable(row, account, pass);
+      this.#placeIfRunnable(row, this.fair.activate(row), pass);
     }
   }
 
   /** Gives each free slot of a shared worker to the owner whose turn it is. */
   async #giveOutSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    while (index.sharedFreeSlots > this.#unusableSlots && this.#mayContinue()) {
+    const isOpen = ({ account, pool }: Lane): boolean => !account.isDedicated && index.sharedFreeSlots(pool) > 0;
+    const nextOwners = (): Account[] => this.fair.next(Math.min(index.sharedFreeSlots(), OWNERS_PER_QUERY_MAX));
+    while (index.sharedFreeSlots() > this.#unusableSlots && this.#mayContinue()) {
       const account = this.fair.first;
       if (account === undefined) {
-        this.#unusableSlots = index.sharedFreeSlots;
+        this.#unusableSlots = index.sharedFreeSlots();
         return;
       }
-      const scan = pass.scans.get(account);
-      if (account.isDedicated) this.fair.setAside(account);
-      else if (scan !== undefined) await this.#considerHead(scan, pass);
-      else if (!this.hasRoom(account.owner)) {
-        this.isThrottled = true;
-        this.fair.setAside(account);
-      } else {
-        const turns = this.fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
-        const shared = turns.filter(({ isDedicated }) => !isDedicated);
-        const eligible = shared.filter(({ owner }) => this.hasRoom(owner));
-        if (eligible.length < shared.length) this.isThrottled = true;
-        await this.#openScans(eligible, pass);
-      }
+      const mayHaveMore = await this.#takeTurn(account, nextOwners, isOpen, pass);
+      if (!mayHaveMore) this.fair.setAside(account);
     }
   }
 
-  /** Gives the free slots of limited workers to the owners that their invitations name, one slot in each turn. */
+  /** Gives out the free slots of the workers that are limited to owners, and then of those that are limited to a pool. */
   async #giveOutLimitedSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    const canPlace = (account: Account): boolean => index.limitedFreeSlots(account.owner) > 0 && this.#mayContinue();
-    const turns = this.fair.limitedTurns(index.ownersWithFreeSlots());
-    // The loop also visits the owners that it appends.
-    for (const [i, account] of turns.entries()) {
-      if (!canPlace(account)) continue;
-      if (!this.hasRoom(account.owner)) {
-        this.isThrottled = true;
-        continue;
-      }
-      if (!pass.scans.has(account)) await this.#openScans(turns.slice(i, i + OWNERS_PER_QUERY_MAX), pass);
-      const scan = pass.scans.get(account) as Scan;
-      const { limitedTurn } = account;
-      const wasServed = (): boolean => account.limitedTurn !== limitedTurn;
-      while (scan.head !== undefined && !wasServed() && canPlace(account)) await this.#considerHead(scan, pass);
-      if (scan.head !== undefined) turns.push(account);
+    const owners = this.fair.backlogged(index.ownersWithFreeSlots());
+    const hasLimitedSlot = (lane: Lane): boolean => index.limitedFreeSlots(lane) > 0;
+    await this.#takeTurns(owners, ({ limitedTurn }) => limitedTurn, hasLimitedSlot, pass);
+    for (const pool of this.fair.waitingPools) {
+      if (index.poolOnlyFreeSlots(pool) === 0) continue;
+      const tagOf = ({ lanes }: Account): number => (lanes.get(pool) as Lane).tag;
+      const isOpen = (lane: Lane): boolean =>
+        lane.pool === pool && !lane.account.isDedicated && index.poolOnlyFreeSlots(pool) > 0;
+      await this.#takeTurns(this.fair.waitingFor(pool), tagOf, isOpen, pass);
     }
   }
 
-  /** Fills the planned chunks. Their owners take turns, because all scans share the lookahead budget. */
+  /** Gives turns to the owner with the lowest key, until none can use another. */
+  async #takeTurns(
+    accounts: readonly Account[],
+    keyOf: (account: Account) => number,
+    isOpen: LaneFilter,
+    pass: Pass,
+  ): Promise<void> {
+    const turns = newTurns();
+    for (const account of accounts) turns.set(account, keyOf(account));
+    for (let account = turns.first; account !== undefined && this.#mayContinue(); account = turns.first) {
+      const mayHaveMore = await this.#takeTurn(account, () => turns.lowest(OWNERS_PER_QUERY_MAX), isOpen, pass);
+      if (mayHaveMore) turns.set(account, keyOf(account));
+      else turns.delete(account);
+    }
+  }
+
+  /**
+   * Considers the highest-ranking task of an owner's open lanes, or first reads those lanes together with those of
+   * `nextOwners`, which must begin with this owner. Returns false if the owner has nothing more for these slots.
+   */
+  async #takeTurn(account: Account, nextOwners: () => Account[], isOpen: LaneFilter, pass: Pass): Promise<boolean> {
+    const openLanesOf = ({ lanes }: Account): Lane[] =>
+      [...lanes.values()].filter((lane) => lane.isBacklogged && isOpen(lane));
+    const scans = openLanesOf(account).map((lane) => pass.scans.get(lane));
+    if (scans.includes(undefined)) {
+      const hasRoom = ({ owner }: Account): boolean => this.hasRoom(owner);
+      const next = nextOwners();
+      if (!next.every(hasRoom)) this.isThrottled = true;
+      if (!hasRoom(account)) return false;
+      await this.#openScans(next.filter(hasRoom).flatMap(openLanesOf), pass);
+      return true;
+    }
+    const best = this.#highestOf(scans as Scan[]);
+    if (best !== undefined) await this.#considerHead(best, pass);
+    return best !== undefined;
+  }
+
+  /** Returns the scan whose next task has the highest rank, unless all have ended. */
+  #highestOf(scans: readonly Scan[]): Scan | undefined {
+    const { policy, wallNow } = this.#options;
+    const rankOf = ({ priority, createdAt }: ReadyTask): number =>
+      policy.rank(priority, createdAt.getTime(), wallNow());
+    let best: Scan | undefined;
+    for (const scan of scans) {
+      if (scan.head === undefined) continue;
+      if (best?.head === undefined || rankOf(scan.head) > rankOf(best.head)) best = scan;
+    }
+    return best;
+  }
+
+  /** Fills the planned chunks. Their lanes take turns, because all scans share the lookahead budget. */
   async #fillChunks(pass: Pass): Promise<void> {
-    const hasRoom = ({ owner }: Account): boolean => pass.plan.hasRoomForOwner(owner) && this.#mayContinue();
-    await this.#openScans([...pass.accounts.values()].filter(hasRoom), pass);
-    const canFill = ({ account, head }: Scan): boolean => head !== undefined && hasRoom(account);
+    const hasRoom = (lane: Lane): boolean => pass.plan.hasRoomForLane(lane) && this.#mayContinue();
+    await this.#openScans([...pass.lanes.values()].filter(hasRoom), pass);
+    const canFill = ({ lane, head }: Scan): boolean => head !== undefined && hasRoom(lane);
     let scans = [...pass.scans.values()];
     while (scans.length > 0) {
       for (const scan of scans) if (canFill(scan)) await this.#considerHead(scan, pass);
@@ -530,58 +581,48 @@ export class Scheduler {
     }
   }
 
-  /** Reads the first pages of the owners that the pass has not yet scanned, in one query. */
-  async #openScans(owners: readonly Account[], pass: Pass): Promise<void> {
+  /** Reads the first pages of the lanes that the pass has not yet scanned, in one query. */
+  async #openScans(wanted: readonly Lane[], pass: Pass): Promise<void> {
     const { policy, fleet, wallNow } = this.#options;
-    const unscanned = [...new Set(owners)].filter((account) => !pass.scans.has(account));
-    const accounts = this.#reader.together(unscanned);
-    if (accounts.length === 0) return;
+    const lanes = this.#reader.together(wanted.filter((lane) => !pass.scans.has(lane)));
+    if (lanes.length === 0) return;
     // Read more rows than there are free slots, because some tasks may have no eligible worker.
-    const slots = accounts.reduce((max, account) => Math.max(max, fleet.index.freeSlotsFor(account)), 0);
-    const rowsForSlots = PAGE_ROWS_MIN + 2 * slots;
-    const rowsForChunks = accounts.reduce((sum, { chunkRows }) => sum + chunkRows, 0);
+    const slotsOf = ({ owner, pool, account }: Lane): number =>
+      fleet.index.freeSlotsFor({ owner, pool, isDedicated: account.isDedicated });
+    const rowsForSlots = PAGE_ROWS_MIN + 2 * Math.max(...lanes.map(slotsOf));
+    const rowsForChunks = lanes.reduce((sum, { chunkRows }) => sum + chunkRows, 0);
     const rows = rowsForSlots + rowsForChunks;
-    const pageRows = Math.min(PAGE_ROWS_MAX, Math.ceil(rows / accounts.length));
-    const starts = accounts.map((account) => ({
-      account,
-      activation: account.activation,
-      from: account.marks.begin(),
-    }));
+    const pageRows = Math.min(PAGE_ROWS_MAX, Math.ceil(rows / lanes.length));
+    const starts = lanes.map((lane) => ({ lane, activation: lane.activation, from: lane.marks.begin() }));
     const positions = starts.flatMap(({ from }) => from);
     const page = await this.#reader.readyTasks(positions, pageRows, { exceptCircuits: [...pass.excluded] });
     const common = { store: this.#reader, rank: policy.rank, nowMs: wallNow(), pageRows };
-    for (const { account, activation, from } of starts) {
-      account.chunkRows = 0;
-      const firstPage = page.filter(({ owner }) => owner === account.owner);
-      account.isDedicated = firstPage[0]?.isDedicated === true;
-      const scan = createScan(account, activation, pass, { ...common, from, firstPage });
-      pass.scans.set(account, scan);
+    for (const { lane, activation, from } of starts) {
+      lane.chunkRows = 0;
+      const firstPage = page.filter(({ owner, pool }) => owner === lane.owner && pool === lane.pool);
+      if (firstPage[0] !== undefined) lane.account.isDedicated = firstPage[0].isDedicated === true;
+      const scan = createScan(lane, activation, pass, { ...common, from, firstPage });
+      pass.scans.set(lane, scan);
       await this.#advance(scan);
     }
   }
 
-  /** Moves a scan to its next task. After the last task, the owner gets no more turns in this pass. */
+  /** Moves a scan to its next task. After the last task, the lane gets no more turns in this pass. */
   async #advance(scan: Scan): Promise<void> {
-    const { account } = scan;
+    const { lane } = scan;
     scan.head = scan.skipped < SKIPPED_MAX ? (await scan.rows.next()).value : undefined;
     if (scan.head !== undefined) return;
-    const mayHaveTasks = scan.skipped > 0 || scan.hasDeferred || account.activation !== scan.activation;
-    if (mayHaveTasks) this.fair.setAside(account);
-    else this.fair.deactivate(account);
+    const mayHaveTasks = scan.skipped > 0 || scan.hasDeferred || lane.activation !== scan.activation;
+    if (!mayHaveTasks) this.fair.deactivate(lane);
   }
 
-  /** Tries to put the next task of a scan into a chunk, and advances the scan. */
+  /** Tries to put the next task of a scan, which must have one, into a chunk, and advances the scan. */
   async #considerHead(scan: Scan, pass: Pass): Promise<void> {
-    const { account, head: row } = scan;
-    // An owner that was activated after its scan ended waits for the next pass.
-    if (row === undefined) {
-      this.fair.setAside(account);
-      return;
-    }
-    if (!this.#results.hasRoom(account.owner)) {
+    const { lane } = scan;
+    const row = scan.head as ReadyTask;
+    if (!this.#results.hasRoom(lane.owner)) {
       this.isThrottled = true;
       scan.head = undefined;
-      this.fair.setAside(account);
       return;
     }
     if (!pass.circuits.has(row.circuitDigest)) {
@@ -589,11 +630,11 @@ export class Scheduler {
       if (pass.excluded.has(row.circuitDigest)) scan.skipped += BLOCKED_LOOKUP_ROWS;
     }
     if (pass.excluded.has(row.circuitDigest)) scan.excluded.add(row.circuitDigest);
-    if (scan.hasDeferred) account.marks.freeze();
-    account.marks.visit(row);
-    const placement = this.#placeIfReady(row, account, pass);
+    if (scan.hasDeferred) lane.marks.freeze();
+    lane.marks.visit(row);
+    const placement = this.#placeIfReady(row, lane, pass);
     if (placement === 'waiting') countSkipped(scan, row);
-    else account.marks.consume(row);
+    else lane.marks.consume(row);
     await this.#advance(scan);
     const { tasks } = pass.plan;
     const mustStopFilling = tasks >= PLANNED_MAX || (tasks > 0 && this.#lookahead.isSpent);
@@ -602,7 +643,7 @@ export class Scheduler {
 
   /** Leases the planned chunks. Each owner is then charged for its tasks, instead of for full chunks. */
   async #leasePlan(pass: Pass): Promise<void> {
-    for (const [account, ms] of pass.plannedMs) this.fair.charge(account, -ms);
+    for (const [payer, ms] of pass.plannedMs) this.fair.charge(payer, -ms);
     pass.plannedMs.clear();
     const chunks = pass.plan.take();
     while (chunks.length > 0) {
@@ -612,11 +653,11 @@ export class Scheduler {
     }
   }
 
-  /** Charges an owner for a chunk or a reservation until the plan is leased. */
-  #chargePlanned(account: Account, ms: number, pass: Pass): void {
-    if (!pass.plannedMs.has(account)) this.fair.serve(account);
-    pass.plannedMs.set(account, (pass.plannedMs.get(account) ?? 0) + ms);
-    this.fair.charge(account, ms);
+  /** Charges for a chunk or a reservation until the plan is leased. */
+  #chargePlanned(payer: Payer, ms: number, pass: Pass): void {
+    if (!pass.plannedMs.has(payer)) this.fair.serve(payer);
+    pass.plannedMs.set(payer, (pass.plannedMs.get(payer) ?? 0) + ms);
+    this.fair.charge(payer, ms);
   }
 
   /** Counts the public signals that the replicated state will hold if all leased tasks complete. */
@@ -668,7 +709,7 @@ export class Scheduler {
   }
 
   /** Places a scanned task, unless its row is out of date or `#placeReserved` has already considered it. */
-  #placeIfReady(row: ReadyTask, account: Account, pass: Pass): Placement {
+  #placeIfReady(row: ReadyTask, lane: Lane, pass: Pass): Placement {
     const held = this.#options.replica.state.tasks.get(row.id);
     // A task that is `pending` in the replicated state awaits a retry. The task can be leased only after the projector
     // has written its status to the database and the task has been evicted from the state.
@@ -676,15 +717,15 @@ export class Scheduler {
     const isRowOutdated = held !== undefined || pass.window.has(row.id);
     if (isRowOutdated) return 'ignored';
     if (pass.reserved.has(row.id)) return 'waiting';
-    return this.#placeIfRunnable(row, account, pass);
+    return this.#placeIfRunnable(row, lane, pass);
   }
 
   /** Places a task, unless its circuit is blocked or its payload is unsupported. */
-  #placeIfRunnable(row: ReadyTask, account: Account, pass: Pass): Placement {
+  #placeIfRunnable(row: ReadyTask, lane: Lane, pass: Pass): Placement {
     const circuit = pass.circuits.get(row.circuitDigest);
     // The scheduler rescans the queue when the circuit is unblocked.
     if (circuit === undefined) return 'ignored';
-    const placement = this.#isSupported(row) ? this.#place(row, circuit, account, pass) : 'waiting';
+    const placement = this.#isSupported(row) ? this.#place(row, circuit, lane, pass) : 'waiting';
     if (placement === 'planned') this.#results.count(row.owner, resultBytes(circuit));
     else if (pass.plan.tasks > 0) this.#lookahead.skipped();
     return placement;
@@ -694,7 +735,7 @@ export class Scheduler {
    * Starts a chunk with the task, or else adds the task to a chunk, or else tries to reserve a worker for it. The
    * chunks stay in `pass.plan` until they are leased.
    */
-  #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): Placement {
+  #place(row: ReadyTask, circuit: ScheduledVersion, lane: Lane, pass: Pass): Placement {
     const { policy, fleet, speeds, now } = this.#options;
     const { plan } = pass;
     const isRetry = row.failures !== undefined;
@@ -703,7 +744,7 @@ export class Scheduler {
     // Short chunks inflate the estimate, because it includes their time in transit, and would then stay short.
     const proofMs = isBulk ? Math.min(estimatedMs, circuit.cost.witnessMs + circuit.cost.proveMs) : estimatedMs;
     const joinsFirst = !isRetry && (fleet.index.freeSlots === 0 || plan.prefersJoining(row, proofMs, isBulk));
-    if (joinsFirst && plan.join(row)) return this.#joined(account);
+    if (joinsFirst && plan.join(row)) return this.#joined(lane);
 
     const task = taskViewOf(row, circuit);
     const worker = this.#choose(task, row, pass);
@@ -711,31 +752,32 @@ export class Scheduler {
       const mayChunk = fleet.takeSlot(worker, task);
       const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, row.circuitDigest)) : 1;
       plan.start(row, worker, size);
-      pass.accounts.set(row.owner, account);
+      pass.lanes.set(laneName(lane), lane);
       addTasks(worker, task, size);
       worker.freeTaskBytes -= size * taskBytes(row, circuit);
       fleet.update(worker);
-      if (isShared(worker)) this.#chargePlanned(account, size * estimatedMs, pass);
-      else this.fair.serveLimited(account);
+      const payer = payerOn(worker, lane);
+      if (payer === undefined) this.fair.serveLimited(lane.account);
+      else this.#chargePlanned(payer, size * estimatedMs, pass);
       this.#lookahead.refill(now());
       return 'planned';
     }
 
     const retryCandidates = (workers: readonly WorkerView[]) =>
       policy.candidates(task, [...workers, ...fleet.index.largest(task, 0)]);
-    if (plan.join(row, isRetry ? retryCandidates : undefined)) return this.#joined(account);
+    if (plan.join(row, isRetry ? retryCandidates : undefined)) return this.#joined(lane);
 
     const mayReserve = fleet.index.freeSlotsFor(task) > 0 || pass.reserved.has(row.id);
     if (!mayReserve) return 'waiting';
-    const reserved = this.#reserve(task, row, account, pass);
-    if (reserved !== undefined && isShared(reserved))
-      this.#chargePlanned(account, chunkSize(reserved, estimatedMs) * estimatedMs, pass);
+    const reserved = this.#reserve(task, row, lane, pass);
+    const payer = reserved && payerOn(reserved, lane);
+    if (reserved && payer) this.#chargePlanned(payer, chunkSize(reserved, estimatedMs) * estimatedMs, pass);
     return 'waiting';
   }
 
   /** Records that a task has joined a chunk, which makes it worthwhile to read further ahead. */
-  #joined(account: Account): Placement {
-    account.chunkRows += 2;
+  #joined(lane: Lane): Placement {
+    lane.chunkRows += 2;
     this.#lookahead.matched();
     return 'planned';
   }
@@ -761,14 +803,16 @@ export class Scheduler {
   /**
    * Reserves and returns a worker for a waiting task, so that no other task starts a chunk on that worker. If no worker
    * can be reserved, the task is not a retry, and no chunk of the task's circuit has room, the pass stops reading the
-   * owner's tasks of that circuit. Other owners may have other workers.
+   * lane's tasks of that circuit. Other lanes may have other workers.
    */
-  #reserve(task: TaskView, row: ReadyTask, account: Account, pass: Pass): WorkerView | undefined {
+  #reserve(task: TaskView, row: ReadyTask, lane: Lane, pass: Pass): WorkerView | undefined {
     const { policy, fleet } = this.#options;
     const { size } = this.reservations;
     // A free slot of the owner's limited workers must not give it a shared worker out of turn.
-    const mayShare = fleet.index.sharedFreeSlots > 0 || pass.reserved.has(row.id);
-    const largest = fleet.index.largest(task, size).filter((worker) => mayShare || !isShared(worker));
+    const mayShare = fleet.index.sharedFreeSlots(row.pool) > 0 || pass.reserved.has(row.id);
+    const largest = fleet.index
+      .largest(task, size)
+      .filter((worker) => mayShare || payerOn(worker, lane) !== lane.account);
     const workers = policy.candidates(task, [...this.#reservedFor(row, pass), ...largest]);
     const worker = policy.chooseReserved(task, this.reservations.allowed(row.owner, workers));
     if (worker !== undefined) {
@@ -778,7 +822,7 @@ export class Scheduler {
       this.reservations.add(row, worker.id);
       return worker;
     }
-    const scan = pass.scans.get(account);
+    const scan = pass.scans.get(lane);
     const isRetry = task.failures.length > 0;
     if (scan !== undefined && !isRetry && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
       scan.excluded.add(task.circuitDigest);
@@ -810,12 +854,13 @@ export class Scheduler {
    * `Deliveries.send` in src/coordinator/scheduler/deliveries.ts.
    */
   async #lease({ rows: chosen, worker }: Chunk, pass: Pass): Promise<boolean> {
-    const { replica, retry, speeds, metrics, logger, now, wallNow } = this.#options;
+    const { replica, catalog, retry, speeds, metrics, logger, now, wallNow } = this.#options;
     const rows = chosen.filter(({ id }) => !pass.window.has(id) && !replica.state.tasks.has(id));
     const [first] = rows;
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
-    if (isShared(worker)) this.fair.chargeTasks(pass.accounts.get(first.owner) as Account, rows, estimatedMs);
+    const payer = payerOn(worker, pass.lanes.get(laneName(first)) as Lane);
+    if (payer !== undefined) this.fair.chargeTasks(payer, rows, estimatedMs);
     if (first.batchItem !== undefined) this.#bulk.record(first.owner, rows.length, now());
     const fieldsOf = (row: ReadyTask) => ({
       worker_id: worker.id,
@@ -829,6 +874,7 @@ export class Scheduler {
         kind: 'chunk_assigned',
         owner: first.owner,
         isDedicated: first.isDedicated,
+        pool: first.pool,
         circuitId: first.circuitId,
         circuitDigest: first.circuitDigest,
         items: rows.map(({ id, requestId, traceId, payload, inputBytes, attempt, failures }) => ({
@@ -859,8 +905,10 @@ export class Scheduler {
       if (this.reservations.size > 0) for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');
       const leasedAtMs = wallNow();
+      const labels = { circuit: catalog.labelOf(first.circuitDigest) };
       for (const [i, row] of rows.entries()) {
-        if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', leasedAtMs - row.createdAt.getTime());
+        if (row.attempt === 0)
+          metrics.time('coordinator_queue_wait_seconds', leasedAtMs - row.createdAt.getTime(), labels);
         // Consecutive tasks of one request share a log line.
         if (isSameRequest(row, rows[i - 1])) continue;
         logger.info({ circuit: row.circuitId, ...fieldsOf(row), attempt: row.attempt + 1 }, 'task leased');

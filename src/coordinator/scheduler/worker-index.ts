@@ -6,11 +6,13 @@
  * It therefore contains the policy's preferred worker, unless all the best few lack memory. It always contains a worker
  * with room for the task and its key, if there is one.
  *
- * The shared workers form one pool, and the workers that are limited to an owner form that owner's pool, together with
- * those whose spare slot is free for the owner. A shortlist comes only from the pools that may receive the task, so other
- * workers cannot crowd them out.
+ * The workers are indexed in groups, by the lane that they can serve: a pool or none, and an audience. An audience is an
+ * owner, for the workers that are limited to it or whose spare slot is free for it, or else `SHARED` or `POOL_ONLY`. A
+ * shortlist comes only from the groups that may receive the task, so other workers cannot crowd them out.
  */
+import { type LaneKey, laneName } from '../../store/index.ts';
 import { TASK_KINDS } from '../../tasks/index.ts';
+import { poolsOfWorker } from '../state/index.ts';
 import { Heap } from './heap.ts';
 import {
   freeSlotsOf,
@@ -67,49 +69,59 @@ interface Indexed {
 }
 
 type Policy = Pick<SchedulingPolicy, 'canRun'>;
-type TaskOwner = Pick<TaskView, 'owner' | 'isDedicated'>;
+type TaskLane = Pick<TaskView, 'owner' | 'pool' | 'isDedicated'>;
+
+/** The audiences of the workers that are not limited to owners. No owner has these names. */
+const SHARED = '';
+const POOL_ONLY = ' ';
 
 export class WorkerIndex {
   readonly #policy: Policy;
   readonly #views = new Map<
     string,
-    { readonly view: WorkerView; readonly freeSlots: number; readonly owners: readonly string[] }
+    { readonly view: WorkerView; readonly freeSlots: number; readonly groups: readonly Group[] }
   >();
-  readonly #shared: Pool;
-  readonly #limited = new Map<string, Pool>();
+  /** The groups that have workers, by `laneName`. */
+  readonly #groups = new Map<string, Group>();
   #freeSlots = 0;
 
   constructor(policy: Policy) {
     this.#policy = policy;
-    this.#shared = new Pool(policy, '');
   }
 
   get freeSlots(): number {
     return this.#freeSlots;
   }
 
-  get sharedFreeSlots(): number {
-    return this.#shared.freeSlots;
+  /** Returns the free slots of the workers that are limited neither to owners nor to their pool: all, or those of one pool. */
+  sharedFreeSlots(pool?: string): number {
+    return this.limitedFreeSlots({ owner: SHARED, pool });
   }
 
-  /** Returns the free slots of the workers whose invitation names the owner, and the spare slots lent to it. */
-  limitedFreeSlots(owner: string): number {
-    return this.#limited.get(owner)?.freeSlots ?? 0;
+  /** Returns the free slots of the workers that are limited to a pool, but not to owners. */
+  poolOnlyFreeSlots(pool: string): number {
+    return this.limitedFreeSlots({ owner: POOL_ONLY, pool });
   }
 
-  /** Returns the free slots of the workers that may receive the owner's tasks. */
-  freeSlotsFor({ owner, isDedicated }: TaskOwner): number {
-    return this.limitedFreeSlots(owner) + (isDedicated ? 0 : this.sharedFreeSlots);
+  /** Returns the free slots for a lane on the workers whose invitation names its owner, and the spare slots lent to it. */
+  limitedFreeSlots(lane: LaneKey): number {
+    return this.#groups.get(laneName(lane))?.freeSlots ?? 0;
   }
 
-  /** Returns the owners whose `limitedFreeSlots` are not 0. */
+  /** Returns the free slots of the workers that may receive a lane's tasks. */
+  freeSlotsFor(lane: TaskLane): number {
+    return this.#groupsFor(lane).reduce((sum, { freeSlots }) => sum + freeSlots, 0);
+  }
+
+  /** Returns the owners for which a limited or a spare slot is free. */
   ownersWithFreeSlots(): string[] {
-    return [...this.#limited].filter(([, pool]) => pool.freeSlots > 0).map(([owner]) => owner);
+    const owners = [...this.#groups.values()].flatMap(({ lane, freeSlots }) => (freeSlots > 0 ? lane.owner : []));
+    return [...new Set(owners)].filter((owner) => owner !== SHARED && owner !== POOL_ONLY);
   }
 
   /** The memory of the largest worker, or undefined if there is no worker. */
   get memoryBytesMax(): number | undefined {
-    const sizes = [this.#shared, ...this.#limited.values()].flatMap((pool) => pool.memoryBytesMax ?? []);
+    const sizes = [...this.#groups.values()].flatMap((group) => group.memoryBytesMax ?? []);
     return sizes.length === 0 ? undefined : sizes.reduce((a, b) => Math.max(a, b));
   }
 
@@ -123,30 +135,40 @@ export class WorkerIndex {
 
   /** Adds a worker, or indexes it again after a change. */
   set(view: WorkerView): void {
-    this.delete(view.id);
-    const { spareFor, owners = spareFor === undefined ? [] : [spareFor] } = view;
+    const earlier = this.#remove(view.id);
+    const { spareFor, isPoolOnly } = view;
+    const audiences = view.owners ?? [isPoolOnly ? POOL_ONLY : SHARED, ...(spareFor === undefined ? [] : [spareFor])];
+    const groups = [...new Set(audiences)].flatMap((owner) =>
+      poolsOfWorker(view).map((pool) => {
+        const name = laneName({ owner, pool });
+        const group = this.#groups.get(name) ?? new Group(this.#policy, { owner, pool });
+        this.#groups.set(name, group);
+        group.add(view);
+        return group;
+      }),
+    );
     const freeSlots = spareFor === undefined ? view.freeSlots : 1;
-    this.#views.set(view.id, { view, freeSlots, owners });
+    this.#views.set(view.id, { view, freeSlots, groups });
     this.#freeSlots += freeSlots;
-    if (view.owners === undefined) this.#shared.add(view);
-    for (const owner of new Set(owners)) {
-      const pool = this.#limited.get(owner) ?? new Pool(this.#policy, owner);
-      this.#limited.set(owner, pool);
-      pool.add(view);
-    }
+    this.#dropEmpty(earlier);
   }
 
   delete(workerId: string): void {
+    this.#dropEmpty(this.#remove(workerId));
+  }
+
+  /** Removes a worker, and returns the groups that had it. */
+  #remove(workerId: string): readonly Group[] {
     const indexed = this.#views.get(workerId);
-    if (indexed === undefined) return;
+    if (indexed === undefined) return [];
     this.#views.delete(workerId);
     this.#freeSlots -= indexed.freeSlots;
-    this.#shared.delete(workerId);
-    for (const owner of indexed.owners) {
-      const pool = this.#limited.get(owner);
-      pool?.delete(workerId);
-      if (pool?.size === 0) this.#limited.delete(owner);
-    }
+    for (const group of indexed.groups) group.delete(workerId);
+    return indexed.groups;
+  }
+
+  #dropEmpty(groups: readonly Group[]): void {
+    for (const { lane, size } of groups) if (size === 0) this.#groups.delete(laneName(lane));
   }
 
   /**
@@ -154,7 +176,7 @@ export class WorkerIndex {
    * that failed the task and busy workers of every tier, because a retry waits for the best tier.
    */
   shortlist(task: TaskView): WorkerView[] {
-    const free = this.#poolsFor(task).flatMap((pool) => pool.shortlist(task));
+    const free = this.#groupsFor(task).flatMap((group) => group.shortlist(task));
     return task.failures.length > 0 ? [...free, ...this.largest(task, 0)] : free;
   }
 
@@ -164,23 +186,21 @@ export class WorkerIndex {
    */
   largest(task: TaskView, extra: number): WorkerView[] {
     return [
-      ...this.#poolsFor(task).flatMap((pool) => pool.largest(task, extra)),
+      ...this.#groupsFor(task).flatMap((group) => group.largest(task, extra)),
       ...task.failures.flatMap(({ workerId }) => this.get(workerId ?? '') ?? []),
     ];
   }
 
-  #poolsFor({ owner, isDedicated }: TaskOwner): Pool[] {
-    const limited = this.#limited.get(owner);
-    const pools = limited === undefined ? [] : [limited];
-    if (!isDedicated) pools.push(this.#shared);
-    return pools;
+  #groupsFor({ owner, pool, isDedicated }: TaskLane): Group[] {
+    const audiences = isDedicated ? [owner] : [owner, SHARED, POOL_ONLY];
+    return audiences.flatMap((audience) => this.#groups.get(laneName({ owner: audience, pool })) ?? []);
   }
 }
 
-/** The shared workers, or the workers whose invitation names one owner. */
-class Pool {
+/** The workers of one audience that serve one pool, or the tasks without a pool. */
+class Group {
+  readonly lane: LaneKey;
   readonly #policy: Policy;
-  readonly #owner: string;
   readonly #workers = new Map<string, Indexed>();
   readonly #kinds = new Map<string, KindIndex>();
   /** For each circuit, the workers with a free slot that have or run the circuit. */
@@ -189,9 +209,9 @@ class Pool {
   readonly #withBuiltInProver = new Set<WorkerView>();
   #freeSlots = 0;
 
-  constructor(policy: Policy, owner: string) {
+  constructor(policy: Policy, lane: LaneKey) {
     this.#policy = policy;
-    this.#owner = owner;
+    this.lane = lane;
     const byTier = () => Object.values(RELIABILITY).map(newHeap);
     for (const kind of TASK_KINDS)
       this.#kinds.set(kind, { byLoad: newHeap(), byFreeBytes: byTier(), bySize: byTier() });
@@ -212,7 +232,8 @@ class Pool {
   }
 
   add(view: WorkerView): void {
-    const freeSlots = freeSlotsOf(view, this.#owner);
+    const { owner, pool } = this.lane;
+    const freeSlots = freeSlotsOf(view, owner);
     const heaps: Heap<WorkerView>[] = [];
     const add = (heap: Heap<WorkerView> | undefined, key: number): void => {
       if (heap === undefined) return;
@@ -221,8 +242,7 @@ class Pool {
     };
     const tier = tierOf(view);
     for (const [kind, { byLoad, byFreeBytes, bySize }] of this.#kinds) {
-      if (!this.#policy.canRun({ owner: this.#owner, kind, circuitDigest: '', cost: NO_COST, failures: [] }, view))
-        continue;
+      if (!this.#policy.canRun({ owner, pool, kind, circuitDigest: '', cost: NO_COST, failures: [] }, view)) continue;
       add(bySize[tier], memoryKey(view.memoryBytes));
       if (freeSlots === 0) continue;
       add(byLoad, view.ejectedUntilMs ?? loadKey(view, freeSlots));

@@ -265,13 +265,9 @@ export class Reports {
     const { catalog, metrics, logger } = this.#options;
     for (const { first, tasks, fields } of taskLines(accepted, specOf, (a, b) => a.backend === b.backend)) {
       const { lease, spec, backend } = first;
-      const { circuitId, circuitDigest } = spec;
+      const { circuitDigest } = spec;
       this.#suspender.recordSuccess(circuitDigest, !catalog.witnessTasks.has(spec));
-      // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits,
-      // so those IDs would make the set of label values unbounded.
-      const proved = catalog.cached(circuitDigest);
-      const isBuiltIn = proved !== undefined && proved.owner === undefined;
-      const circuit = isBuiltIn ? circuitId : 'other';
+      const circuit = catalog.labelOf(circuitDigest);
       metrics.add('coordinator_proofs_total', { circuit, backend: isBackendName(backend) ? backend : 'other' }, tasks);
       logger.info(
         { backend: backend.slice(0, 32), worker_id: lease.workerId, attempt: lease.attempt, ...fields },

@@ -49,11 +49,13 @@ import {
   type Worker,
   type WorkerEnd,
 } from './model.ts';
+import { adoptChartPools } from './pools.ts';
 import { ensureStanding } from './standings.ts';
 import {
   CREDIT_VERSION,
   checkStateVersion,
   DEATHS_VERSION,
+  POOLS_VERSION,
   STATE_VERSIONS,
   type StateVersions,
   TIMINGS_VERSION,
@@ -192,6 +194,7 @@ function raiseVersion(state: CoordinatorState, to: number): StateEvent[] {
   if (to <= from) return [];
   state.version = to;
   if (from < DEATHS_VERSION) for (const end of state.ends.values()) recordDeath(state, end);
+  if (from < POOLS_VERSION && to >= POOLS_VERSION) adoptChartPools(state);
   return [{ kind: 'version_raised', to }];
 }
 
@@ -305,13 +308,13 @@ function quarantine(state: CoordinatorState, named: string, message: string, ind
  * rejected chunk.
  */
 function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned'>, index: number): StateEvent[] {
-  const { owner, isDedicated, circuitId, circuitDigest, items, retry, workerId } = command;
+  const { owner, isDedicated, pool, circuitId, circuitDigest, items, retry, workerId } = command;
   const [first] = items;
   if (first === undefined) return [];
   const reject = (taskId: string, reason: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId, reason }];
   const reason = rejectionFor(state, command);
   if (reason !== undefined) return reject(first.id, reason);
-  const { chunkMax } = state.workers.get(workerId) as Worker;
+  const { chunkMax, pool: workerPool } = state.workers.get(workerId) as Worker;
   if (items.length > chunkMax) return reject(first.id, 'chunk_too_large');
   const seen = new Set<string>();
   for (const { id, attempt } of items) {
@@ -324,7 +327,8 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     const spec: TaskSpec = isDedicated
       ? { id, requestId, owner, isDedicated, circuitId, circuitDigest, payload, inputBytes }
       : { id, requestId, owner, circuitId, circuitDigest, payload, inputBytes };
-    const task = newTask(Object.assign(spec, traceOf(state, traceId)), retry, attempt);
+    const task = newTask(Object.assign(spec, traceOf(state, traceId), pool && { pool }), retry, attempt);
+    if (workerPool !== undefined) task.workerPool = workerPool;
     if (failures !== undefined) task.failures = failures;
     return grant(state, task, workerId, index);
   });

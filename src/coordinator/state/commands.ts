@@ -8,9 +8,9 @@
  * A node stops on a committed entry that `decodeCommand` rejects, so `Replica` checks every command before proposing it.
  */
 
-import { isRecord } from '../../common/index.ts';
+import { isRecord, type WorkerLimits } from '../../common/index.ts';
 import { FAULTS, type FailureHistory, type Fault, isTaskPayload, type StagesMs } from '../../tasks/index.ts';
-import type { Invitation, LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './model.ts';
+import type { Invitation, LeaseRef, RetryRule, TaskSpec, Worker } from './model.ts';
 
 const COMMAND_VERSION = 1;
 
@@ -40,7 +40,15 @@ export type CommandBody =
       readonly kind: 'worker_added';
       readonly worker: Omit<
         Worker,
-        'sessionId' | 'draining' | 'tasksReturned' | 'owners' | 'processNonce' | 'lastEnd' | 'credit'
+        | 'sessionId'
+        | 'draining'
+        | 'tasksReturned'
+        | 'owners'
+        | 'pool'
+        | 'isPoolOnly'
+        | 'processNonce'
+        | 'lastEnd'
+        | 'credit'
       >;
       /** Leases that the worker claims to hold or has yet to receive. Applying the command expires its other leases. */
       readonly held: readonly LeaseRef[];
@@ -104,6 +112,7 @@ export type CommandBody =
       readonly kind: 'chunk_assigned';
       readonly owner: string;
       readonly isDedicated?: boolean | undefined;
+      readonly pool?: string | undefined;
       readonly circuitId: string;
       readonly circuitDigest: string;
       readonly items: readonly ChunkItem[];
@@ -251,7 +260,11 @@ const isRule = (value: unknown): boolean =>
   isRecord(value) && isCount(value.attemptsMax) && isCount(value.backoffBaseMs) && isCount(value.backoffCapMs);
 
 const isLimits = (value: unknown): boolean =>
-  isRecord(value) && isStringArray(value.owners ?? []) && isCount(value.slots ?? 1) && value.slots !== 0;
+  isRecord(value) &&
+  isStringArray(value.owners ?? []) &&
+  isString(value.pool ?? '') &&
+  isCount(value.slots ?? 1) &&
+  value.slots !== 0;
 
 const isPool = (value: unknown): boolean =>
   isRecord(value) && isString(value.name) && [value.slots, value.memoryBytes, value.workersMax].every(isCount);
@@ -294,9 +307,20 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(workerId) && isString(keyFingerprint) && isString(secretHash) && isCount(expiresAtMs),
   certificate_renewed: ({ workerId, expiresAtMs }) => isString(workerId) && isCount(expiresAtMs),
   worker_revoked: ({ workerId }) => isString(workerId),
-  chunk_assigned: ({ owner, isDedicated = false, circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
+  chunk_assigned: ({
+    owner,
+    isDedicated = false,
+    pool = '',
+    circuitId,
+    circuitDigest,
+    items,
+    retry,
+    workerId,
+    sessionId,
+  }) =>
     isString(owner) &&
     typeof isDedicated === 'boolean' &&
+    isString(pool) &&
     isString(circuitId) &&
     isString(circuitDigest) &&
     Array.isArray(items) &&

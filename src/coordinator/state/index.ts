@@ -12,6 +12,7 @@ export {
   joinRejection,
 } from './joining.ts';
 export * from './model.ts';
+export { offersByPool } from './pools.ts';
 export * from './snapshot.ts';
 export { STANDINGS_MAX, standingOf } from './standings.ts';
 export * from './versions.ts';

@@ -93,11 +93,26 @@ export function joinWorker(state: CoordinatorState, join: Join): StateEvent[] {
  * Applies the limits of a worker's invitation to what the worker offers. A slot holds a whole chunk, so chunks are
  * shortened until full slots cannot exceed the limit on tasks.
  */
-export function limitWorker(state: CoordinatorState, offer: Offer): Offer & Pick<Worker, 'owners'> {
-  const { owners, slots: tasksMax = Number.POSITIVE_INFINITY } = state.joined.get(offer.id)?.limits ?? {};
+export function limitWorker(
+  state: CoordinatorState,
+  offer: Offer,
+): Offer & Pick<Worker, 'owners' | 'pool' | 'isPoolOnly'> {
+  const {
+    owners,
+    pool,
+    isPoolOnly,
+    slots: tasksMax = Number.POSITIVE_INFINITY,
+  } = state.joined.get(offer.id)?.limits ?? {};
   const slots = Math.min(offer.slots, tasksMax);
   const chunkMax = Math.min(offer.chunkMax, Math.floor(tasksMax / slots));
-  return { ...offer, slots, chunkMax, ...(owners && { owners }) };
+  return {
+    ...offer,
+    slots,
+    chunkMax,
+    ...(owners && { owners }),
+    ...(pool && { pool }),
+    ...(isPoolOnly && { isPoolOnly }),
+  };
 }
 
 /** Records the expiry time of a new certificate. Produces no event if the worker has been revoked. */

@@ -6,7 +6,7 @@
  * is in PostgreSQL. Binary fields are base64 strings, so commands and snapshots are plain JSON. Times are milliseconds
  * since the Unix epoch on the leader's clock, which can step backwards.
  */
-import type { TaskStatus, WorkerPool } from '../../common/index.ts';
+import type { TaskStatus, WorkerLimits, WorkerPool } from '../../common/index.ts';
 import type { FailureHistory, Fault, StagesMs, TaskPayload } from '../../tasks/index.ts';
 
 /** State version of a new cluster, and the lowest that this release reads. See versions.ts. */
@@ -34,6 +34,8 @@ export interface TaskSpec {
   readonly owner: string;
   /** Whether the owner had dedicated workers when the scheduler read the task. */
   readonly isDedicated?: boolean | undefined;
+  /** The pool whose workers alone may receive the task. */
+  readonly pool?: string | undefined;
   readonly circuitId: string;
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
@@ -88,6 +90,8 @@ export interface Task {
    * is pending or cancelled, or if its last lease existed only in the database.
    */
   workerId: string | null;
+  /** The pool of the worker that got the last lease. The worker may be gone when the accounts are written. */
+  workerPool?: string;
   epoch: number | null;
   assignedAtMs: number | null;
   startedAtMs: number | null;
@@ -142,6 +146,9 @@ export interface Worker {
   readonly taskKinds: readonly string[];
   /** The owners that the worker's invitation names. Absent for a shared worker. */
   readonly owners?: readonly string[] | undefined;
+  /** The pool that the invitation names, and whether the worker receives only its tasks. */
+  pool?: string | undefined;
+  readonly isPoolOnly?: boolean | undefined;
   /** Whether the worker has said that it is stopping. Its session then receives no further assignments. */
   draining: boolean;
   /** Number of tasks that the worker has returned because it is stopping. Absent if there are none. */
@@ -183,19 +190,11 @@ export interface WorkerStanding {
   drained: boolean;
 }
 
-/** The limits of an invitation. A worker keeps them for as long as it is joined. */
-export interface WorkerLimits {
-  /** The only owners whose tasks the worker receives. */
-  readonly owners?: readonly string[] | undefined;
-  /** Maximum number of tasks that the worker holds at once. */
-  readonly slots?: number | undefined;
-}
-
 /** Permission for workers to join. A used-up invitation remains until it expires, so that a join can be repeated. */
 export interface Invitation {
   usesLeft: number;
   readonly limits?: WorkerLimits | undefined;
-  /** Of several invitations for one pool, the newest describes it. */
+  /** Present if the Helm chart made the invitation. Of several for one pool, the newest describes it. */
   readonly pool?: WorkerPool | undefined;
   /** Null if the invitation lasts until it is cancelled. */
   readonly expiresAtMs: number | null;
@@ -346,11 +345,19 @@ export const isDrained = (state: CoordinatorState, workerId: string): boolean =>
 /** Returns whether a caller with this key hash may act as the registered worker. */
 export const mayAct = (worker: Worker, keyHash: string): boolean => worker.keyHash === keyHash;
 
-/** Returns whether a worker may see the inputs of an owner's tasks. */
-export const mayServe = (
-  { owners }: Pick<Worker, 'owners'>,
-  { owner, isDedicated }: Pick<TaskSpec, 'owner' | 'isDedicated'>,
-): boolean => owners?.includes(owner) ?? !isDedicated;
+/** Returns whether a worker may receive a task. The owners decide who sees an input, and a pool only narrows that. */
+export function mayServe(
+  worker: Pick<Worker, 'owners' | 'pool' | 'isPoolOnly'>,
+  { owner, isDedicated, pool }: Pick<TaskSpec, 'owner' | 'isDedicated' | 'pool'>,
+): boolean {
+  const servesPool = pool === undefined ? !worker.isPoolOnly : pool === worker.pool;
+  return servesPool && (worker.owners?.includes(owner) ?? !isDedicated);
+}
+
+/** Returns the pools whose tasks a worker receives. Undefined stands for the tasks that name none. */
+export function poolsOfWorker({ pool, isPoolOnly }: Pick<Worker, 'pool' | 'isPoolOnly'>): (string | undefined)[] {
+  return pool === undefined || isPoolOnly ? [pool] : [undefined, pool];
+}
 
 /** Returns whether a worker takes no new tasks, because it is shutting down or an operator drained it. */
 export const isDraining = (state: CoordinatorState, worker: Worker): boolean =>

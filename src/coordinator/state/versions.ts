@@ -13,7 +13,7 @@ import type { CommandKind } from './commands.ts';
 import { FIRST_STATE_VERSION } from './model.ts';
 
 /** Highest state version that this release supports. */
-export const STATE_VERSION = 7;
+export const STATE_VERSION = 8;
 /** State version from which a task keeps its trace ID and its stages. */
 export const TIMINGS_VERSION = 4;
 /** State version from which the state lists deaths, and a registered worker keeps its last end and its process nonce. */
@@ -22,6 +22,8 @@ export const DEATHS_VERSION = 5;
 export const CREDIT_VERSION = 6;
 /** State version from which a task can end at its deadline. */
 export const DEADLINES_VERSION = 7;
+/** State version from which an invitation can put its workers in a pool. */
+export const POOLS_VERSION = 8;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
 const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {

@@ -153,7 +153,7 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
 function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies): void {
   const schema = {
     operationId: 'getClusterStatus',
-    summary: 'Get the Raft members, the leader and the workers',
+    summary: 'Get the Raft members, the leader, the workers and the pools',
     description: 'The leader publishes the status in the database about once a second.',
     tags: ['monitoring'],
     querystring: noQuery,
@@ -171,6 +171,7 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
     };
     const { members, tolerated } = describeMembers(status, stored?.services ?? []);
     return successBody(request, {
+      pools: [],
       ...status,
       members,
       failures_tolerated: stored?.hasLeader ? Math.max(0, tolerated) : 0,

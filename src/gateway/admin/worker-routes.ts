@@ -1,5 +1,5 @@
 /**
- * Routes for workers and invitations. Each route sends one request to the leader through the database and waits for the
+ * Routes for workers, invitations and pools. Each route sends one request to the leader through the database and waits for the
  * response, so a successful change has been committed to the Raft log.
  */
 import type { FastifyRequest } from 'fastify';
@@ -16,6 +16,7 @@ import {
 } from '../../common/index.ts';
 import type { WorkerRequestStore } from '../../store/index.ts';
 import { actorOf } from '../caller.ts';
+import { untilCachesExpire } from '../circuits/cache.ts';
 import { cursorAfter } from '../cursors.ts';
 
 const TTL_MS_MAX = 365 * 86_400_000;
@@ -132,6 +133,28 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
     },
   );
 
+  api.delete(
+    '/cluster/pools/:name',
+    {
+      config: admin,
+      schema: {
+        operationId: 'removePool',
+        summary: 'Remove a pool that has no invitation, worker or unfinished task',
+        description: 'Later tasks that name the pool, or whose circuit does, are refused.',
+        tags,
+        params: schemas.poolParams,
+        querystring: noQuery,
+        response: { 200: schemas.removePoolResponse, ...errors('pool_not_found', 'pool_in_use') },
+      },
+    },
+    async (request) => {
+      const { name } = request.params;
+      await leader.send('remove_pool', { name }, auditOf(request, name));
+      await untilCachesExpire();
+      return successBody(request, { pool: name });
+    },
+  );
+
   addInvitationRoutes(api, leader);
 }
 
@@ -156,14 +179,21 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       if (ttlMs !== null && (ttlMs < 1 || ttlMs > TTL_MS_MAX)) {
         throw new ZkraftError('invalid_request', `ttl is ${ttl}; it must be from 1ms to 365d`, { field: 'ttl' });
       }
+      const { pool, pool_only } = request.body;
+      if (pool_only && pool === undefined) {
+        const remedy = 'name the pool (--pool NAME), or omit pool_only';
+        throw new ZkraftError('invalid_request', 'pool_only needs a pool', { field: 'pool_only', remedy });
+      }
       const { secret, secretHash } = newJoinSecret();
-      const limits = { owners, slots };
-      const audit = { ...auditOf(request, invitationId(secretHash)), detail: { ephemeral, ...limits } };
+      const limits = { owners, slots, pool, isPoolOnly: pool_only };
+      const detail = { ephemeral, owners, slots, pool, pool_only };
+      const audit = { ...auditOf(request, invitationId(secretHash)), detail };
       const { invitation, ...endpoints } = await leader.send(
         'invite',
         { secretHash, uses, ttlMs, addresses, limits, isEphemeral: ephemeral },
         audit,
       );
+      if (pool !== undefined) await untilCachesExpire();
       reply.code(201);
       const token = encodeJoinToken({ secret, ...endpoints });
       return successBody(request, { invitation, token, addresses: endpoints.addresses });

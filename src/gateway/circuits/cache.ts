@@ -19,7 +19,7 @@ import type { GatewayOptions } from '../options.ts';
 import { requestKeys } from './key-provider.ts';
 
 /** Time for which submissions share a lookup, counted from its start. */
-const CACHE_TTL_MS = 100;
+export const CACHE_TTL_MS = 100;
 /** A timer can fire slightly early. */
 const TIMER_MARGIN_MS = 5;
 const VERSIONS_MAX = 512;

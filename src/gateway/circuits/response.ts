@@ -2,7 +2,7 @@
 import type { CircuitJson } from '../../api/circuits.ts';
 import { setupStatusOf } from '../../common/index.ts';
 import { domainSizeOf, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';
-import type { CircuitVersion, VersionSummary } from '../../store/index.ts';
+import type { CircuitVersion, OwnerPools, VersionSummary } from '../../store/index.ts';
 import { listInputs } from '../../tasks/index.ts';
 import { verificationKeyUrl } from './cache.ts';
 
@@ -22,7 +22,11 @@ const describeVersion = (version: VersionSummary) => ({
 });
 
 /** Builds the JSON description of a circuit version. Entries of `versions` for other circuits are ignored. */
-export function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSummary[]): CircuitJson {
+export function describeCircuit(
+  circuit: CircuitVersion,
+  versions: readonly VersionSummary[],
+  pools: OwnerPools,
+): CircuitJson {
   const { circuitId, owner, manifest, cost, suspendedReason, timeoutMs } = circuit;
   const { zkey, wasm, r1cs, vkey } = manifest.files;
   const summary = versions.find(({ digest }) => digest === circuit.digest);
@@ -66,6 +70,7 @@ export function describeCircuit(circuit: CircuitVersion, versions: readonly Vers
       witness_bytes: cost.witnessBytes,
     },
     timeout_ms: timeoutMs,
+    pool: pools.ofCircuits.get(circuitId),
     files: { zkey, wasm, r1cs },
     manifest_id: circuit.digest,
     verification_key_url: verificationKeyUrl(circuit),

@@ -8,9 +8,10 @@ import { Type } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { encodeManifest } from '../../prover/internal.ts';
-import type { AuditContext, CircuitVersion, NetworkArtifacts } from '../../store/index.ts';
+import type { AuditContext, CircuitVersion, NetworkArtifacts, PoolStore } from '../../store/index.ts';
 import { actorOf, BUILT_IN_NOTE, checkMayChange } from '../caller.ts';
 import { cursorAfter } from '../cursors.ts';
+import { choosePool } from '../tasks/pools.ts';
 import { type Circuits, requireArtifacts, untilCachesExpire } from './cache.ts';
 import { setupHeaders } from './onchain-routes.ts';
 import { describeCircuit } from './response.ts';
@@ -18,6 +19,7 @@ import { describeCircuit } from './response.ts';
 export interface CircuitRouteDependencies {
   readonly circuits: Circuits;
   readonly artifacts: NetworkArtifacts;
+  readonly pools: PoolStore;
 }
 
 const tags = ['circuits'];
@@ -26,6 +28,7 @@ const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found',
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
   addReadRoutes(api, deps);
   addDownloadRoutes(api, deps);
+  addSettingsRoute(api, deps);
   addStatusRoutes(api, deps);
 }
 
@@ -48,8 +51,9 @@ function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
       const found = await store.listDefaults(request.owner, request.query.cursor, limit + 1);
       const page = found.slice(0, limit);
       const versions = await store.listVersions(page);
+      const pools = await deps.pools.ofOwner(request.owner);
       return successBody(request, {
-        circuits: page.map((circuit) => describeCircuit(circuit, versions)),
+        circuits: page.map((circuit) => describeCircuit(circuit, versions, pools)),
         next_cursor: cursorAfter(found, limit, ({ circuitId }) => circuitId),
       });
     },
@@ -161,6 +165,39 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
       if (request.method !== 'HEAD') await requireArtifacts(once(stream, 'readable'));
       reply.type('application/octet-stream').header('etag', `"${file.digest}"`).header('content-length', file.bytes);
       return reply.send(stream as never);
+    },
+  );
+}
+
+function addSettingsRoute(api: HttpServer, deps: CircuitRouteDependencies): void {
+  api.patch(
+    '/circuits/:id',
+    {
+      config: { scope: 'circuits', addsToLogs: true },
+      schema: {
+        operationId: 'setCircuit',
+        summary: 'Choose the pool of your later tasks for a circuit',
+        description:
+          'Applies to all versions, and only to your own tasks, also for a built-in circuit. Existing tasks keep their pool.',
+        tags,
+        params: schemas.circuitParams,
+        querystring: noQuery,
+        body: schemas.settingsBody,
+        response: {
+          200: schemas.circuitResponse,
+          ...errors(...BODY_ERRORS, 'pool_not_found', 'storage_quota_exceeded'),
+        },
+      },
+    },
+    async (request) => {
+      const { owner, params, body } = request;
+      const { circuitId } = await deps.circuits.get(owner, params.id, undefined, false);
+      const pool = choosePool(await deps.pools.ofOwner(owner), [], body.pool ?? undefined);
+      await deps.pools.setForCircuit(owner, circuitId, pool ?? null, actorOf(request));
+      const response = await circuitResponse(request, circuitId, undefined, deps);
+      request.admission.leaveSlot();
+      await untilCachesExpire();
+      return response;
     },
   );
 }
@@ -319,10 +356,14 @@ export async function circuitResponse(
   request: FastifyRequest,
   circuitId: string,
   digest: string | undefined,
-  { circuits, artifacts }: CircuitRouteDependencies,
+  { circuits, artifacts, pools }: CircuitRouteDependencies,
 ) {
   const version = await circuits.get(request.owner, circuitId, digest);
-  const circuit = describeCircuit(version, await artifacts.circuits.listVersions([version]));
+  const circuit = describeCircuit(
+    version,
+    await artifacts.circuits.listVersions([version]),
+    await pools.ofOwner(request.owner),
+  );
   return successBody(request, { circuit });
 }
 

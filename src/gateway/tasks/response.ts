@@ -66,6 +66,7 @@ const progressOf = (row: TaskSummary | BatchRow) => ({
   priority: row.priority,
   created_at: row.created_at.toISOString(),
   expires_at: row.expires_at?.toISOString(),
+  pool: row.pool ?? undefined,
   started_at: row.started_at?.toISOString(),
   completed_at: row.completed_at?.toISOString(),
   metadata: row.metadata ?? undefined,

@@ -6,8 +6,8 @@ import {
   merkleBody,
   merkleLimit,
   proveBody,
+  resubmitBody,
   type TermsBody,
-  termsBody,
   transitionBody,
 } from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
@@ -233,7 +233,7 @@ async function checkWaitScope(request: FastifyRequest): Promise<void> {
 }
 
 type SubmissionRequest = FastifyRequest & {
-  body: TermsBody & { fresh?: boolean; metadata?: Metadata };
+  body: TermsBody & { pool?: string; fresh?: boolean; metadata?: Metadata };
   headers: { 'idempotency-key'?: string };
 };
 
@@ -267,6 +267,7 @@ async function accept(
   const options = {
     priority: request.body.priority ?? 0,
     deadline: readDeadline(request.body),
+    pool: request.body.pool,
     fresh: request.body.fresh ?? false,
     metadata,
     owner: request.owner,
@@ -525,7 +526,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         operationId: 'resubmitTask',
         summary: 'Resubmit a failed or cancelled task as a new task',
         description:
-          'The new task has the same statement, circuit version and metadata, even if its stored tree has changed. It keeps the priority and the deadline unless the body ' +
+          'The new task has the same statement, circuit version and metadata, even if its stored tree has changed. It keeps the priority, the pool and the deadline unless the body ' +
           'gives others, which it must for a deadline that has passed. It gives the ID of the original task in ' +
           'resubmitted_from. Repeating the request returns the same new task with status 200 and its deadline unchanged, or resubmits that task if it has also failed or been cancelled. A task can be resubmitted only until ' +
           'its private input is erased (server.task_input_retention). A resubmitted item of a batch or chain replaces the original in the ' +
@@ -534,7 +535,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: noQuery,
-        body: termsBody,
+        body: resubmitBody,
         response: {
           202: { ...schemas.controlResponse, description: 'A new task was created.' },
           200: {
@@ -548,6 +549,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
             'invalid_priority',
             'circuit_not_found',
             'circuit_retired',
+            'pool_not_found',
             'task_input_erased',
             'backlog_full',
             'proof_quota_exceeded',
@@ -568,6 +570,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         keyId: request.keyId,
         traceparent: traceparentOf(request),
         priority: request.body.priority,
+        pool: request.body.pool,
         expiresAt: await readNewDeadline(request.body, tasks),
         admit: async (original, bytes) => {
           // The proof can publish leaves that the cancellation or the failure has kept private.

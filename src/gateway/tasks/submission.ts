@@ -19,6 +19,7 @@ import {
 } from '../../store/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';
+import { choosePool, type PoolChoices } from './pools.ts';
 
 /** A request that has passed every check that does not depend on stored data. */
 export interface TaskRequest {
@@ -62,19 +63,30 @@ interface BatchContent extends Pick<NewBatch, 'items' | 'order'> {
 export interface ChainOutline {
   readonly kind: 'chain';
   readonly fromVersion: number;
-  /** The circuit version of each link. */
+  /** The circuit and its version for each link. */
+  readonly circuitIds: readonly string[];
   readonly circuitDigests: readonly string[];
   plan(): Promise<NewBatchItem[]>;
 }
 
 export type SubmitOptions = Pick<
   Submission,
-  'owner' | 'requestId' | 'traceparent' | 'idempotencyKey' | 'requestHash' | 'keyId' | 'priority' | 'fresh' | 'metadata'
+  | 'owner'
+  | 'requestId'
+  | 'traceparent'
+  | 'idempotencyKey'
+  | 'requestHash'
+  | 'keyId'
+  | 'priority'
+  | 'fresh'
+  | 'metadata'
+  | 'pool'
 > & { readonly deadline?: Deadline | undefined };
 
 export interface SubmissionDependencies {
   readonly tasks: TaskStore;
   readonly batches: BatchStore;
+  readonly poolChoices: PoolChoices;
 }
 
 interface Accepted {
@@ -135,14 +147,17 @@ async function store(
 
   let resolved: ResolvedRequest;
   let expiresAt: Date | undefined;
+  let pool: string | undefined;
   try {
     expiresAt = deadline && (await tasks.resolveDeadline(deadline));
     resolved = await request.resolve();
+    const circuitIds = resolved.content.kind === 'chain' ? resolved.content.circuitIds : [resolved.circuit.circuitId];
+    pool = choosePool(await deps.poolChoices.of(options.owner), circuitIds, options.pool);
   } catch (error) {
     return await existingOrThrow(error);
   }
   const { content } = resolved;
-  const submission = { expiresAt, ...submissionOf(resolved, options) };
+  const submission = { ...submissionOf(resolved, options), expiresAt, pool };
 
   if (content.kind === 'task') {
     const newTask = { payload: content.task.payload, input: content.task.input, ...submission };

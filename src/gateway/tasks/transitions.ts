@@ -31,6 +31,7 @@ import type { RequestAdmission } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { requestKeys } from '../circuits/key-provider.ts';
 import type { GatewayOptions } from '../options.ts';
+import { choosePool, type PoolChoices } from './pools.ts';
 import {
   type ChainOutline,
   planBatch,
@@ -64,6 +65,7 @@ export const TRANSITION_ERRORS: readonly ErrorCode[] = [
 
 export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'keyProvider'> {
   readonly circuits: Circuits;
+  readonly poolChoices: PoolChoices;
 }
 
 type ChangeType = LeafChange['type'];
@@ -171,7 +173,7 @@ export class Transitions {
 
   /**
    * Returns the function that admits and plans the chain of a tree's change, if the change needs one. That function runs
-   * in the change's transaction, so this method reads the circuits and the quotas beforehand. The store checks the chain's
+   * in the change's transaction, so this method reads the circuits, pools and quotas beforehand. The store checks the chain's
    * bytes, because a removal may exceed the storage quota.
    */
   async planner(
@@ -184,8 +186,9 @@ export class Transitions {
     const options = { owner, requestId, traceparent, keyId, priority: 0, fresh: false };
     const tree = await this.#deps.trees.get(owner, target.id);
     const prepared = this.#choose(tree, new Set([change.type])).then(async (versions) => {
+      const pools = await this.#deps.poolChoices.of(owner);
       // A chain has at most one link for each leaf. For a removal by value, the number of leaves is an estimate.
-      return { versions, reserveQuota: await admission.prepareQuota(changeCount(change), 0) };
+      return { versions, pools, reserveQuota: await admission.prepareQuota(changeCount(change), 0) };
     });
     // Defer an error, because a repeated request succeeds without a new chain.
     await prepared.catch(() => {});
@@ -195,8 +198,9 @@ export class Transitions {
           remedy: 'retry the request',
         });
       }
-      const { versions, reserveQuota } = await prepared;
+      const { versions, pools, reserveQuota } = await prepared;
       const outline = this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE, versions });
+      const pool = choosePool(pools, outline.content.circuitIds);
       let exceedsQuota = false;
       try {
         reserveQuota(outline.content.circuitDigests.length);
@@ -204,7 +208,7 @@ export class Transitions {
         exceedsQuota = isRemoval && ['proof_quota_exceeded', 'backlog_full'].includes(ZkraftError.from(error).code);
         if (!exceedsQuota) throw error;
       }
-      return { chain: await planBatch(submissionOf(outline, options), outline.content), exceedsQuota };
+      return { chain: await planBatch(submissionOf(outline, { pool, ...options }), outline.content), exceedsQuota };
     };
   }
 
@@ -234,6 +238,7 @@ export class Transitions {
     const content: ChainOutline = {
       kind: 'chain',
       fromVersion: tree.version,
+      circuitIds: links.map((link) => link.circuitId),
       circuitDigests: links.map((link) => link.digest),
       plan,
     };

@@ -16,8 +16,9 @@ import { type InputColumns, SMALL_INPUT_COLUMN, withInputs } from '../tasks/inpu
 import { type PageBounds, type PageQuery, pageBounds, pageOf, pageWith } from '../tasks/lists.ts';
 import { faultOf, SUCCESSORS_COLUMN, SUMMARY_COLUMNS, type SummaryColumns, type TaskSummary } from '../tasks/rows.ts';
 import { isInRange, type ListPage, type ListQuery, matches, readPage } from '../tasks/search.ts';
-import { capacityKey, HAS_LEADER, hasDedicatedWorkers } from '../tasks/waiting-reasons.ts';
+import { capacityKey, HAS_LEADER } from '../tasks/waiting-reasons.ts';
 import { binOf, histogramOf, percentilesOf } from './latency-histogram.ts';
+import { hasDedicatedWorkers } from './owners.ts';
 import type { HealthFacts, PublishedStatus, ServiceFacts, ServiceReport, StoredStatus } from './status.ts';
 
 export interface StatisticsRow extends Readonly<ReturnType<typeof percentilesOf>> {
@@ -83,7 +84,7 @@ export const countOutcomes = (changed: Sql): Sql => sql`
     latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms),
     latency_histogram = total.latency_histogram + excluded.latency_histogram`;
 
-const isDatabaseOf = (clusterId: Sql): Sql => sql`EXISTS (SELECT FROM cluster WHERE cluster_id = ${clusterId})`;
+export const isDatabaseOf = (clusterId: Sql): Sql => sql`EXISTS (SELECT FROM cluster WHERE cluster_id = ${clusterId})`;
 
 const RETENTION_MS = 25 * 3_600_000;
 const PRUNE_ROWS_MAX = 500;
@@ -107,9 +108,9 @@ WITH due AS (
     SELECT ctid FROM task_counts WHERE ctid = ANY(ARRAY(SELECT unnest(places) FROM due)) FOR UPDATE SKIP LOCKED))
   RETURNING *
 ), merged AS (
-  INSERT INTO task_counts (owner, circuit_digest, pending, running, due_at)
-  SELECT owner, circuit_digest, sum(pending), sum(running), now() + interval '30 minutes' FROM taken
-  GROUP BY 1, 2 HAVING sum(pending) <> 0 OR sum(running) <> 0
+  INSERT INTO task_counts (owner, circuit_digest, pool, pending, running, due_at)
+  SELECT owner, circuit_digest, pool, sum(pending), sum(running), now() + interval '30 minutes' FROM taken
+  GROUP BY 1, 2, 3 HAVING sum(pending) <> 0 OR sum(running) <> 0
 )
 INSERT INTO queue_samples AS sample (owner, seconds, bucket, pending, running, pending_max, running_max)
 SELECT owner, seconds, ${CURRENT_BUCKET}, pending, running, pending, running FROM (
@@ -417,9 +418,9 @@ export class MonitoringStore {
     const rows = await this.#database.query(
       "reading the network's capacity",
       sql<{ services: ServiceFacts[]; worker_bytes: number | null }>`
-      SELECT ${SERVICES}, (SELECT greatest((capacity ->> ${capacityKey('circuit', owner)})::float8,
-        CASE WHEN NOT ${hasDedicatedWorkers(param(owner))} THEN (capacity ->> ${capacityKey('circuit')})::float8 END)
-      FROM cluster) AS worker_bytes`,
+      SELECT ${SERVICES}, (SELECT max(value::float8) FROM cluster, jsonb_each_text(capacity), split_part(key, '@', 1) AS served
+        WHERE served = ${capacityKey('circuit', owner)} OR (served = ${capacityKey('circuit')} AND NOT ${hasDedicatedWorkers(param(owner))})
+      ) AS worker_bytes`,
     );
     const row = onlyRow(rows);
     return { services: row.services, workerBytes: row.worker_bytes };

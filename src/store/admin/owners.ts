@@ -28,7 +28,14 @@ type TotalsColumns = Record<'proofs' | 'failed' | 'cancelled' | 'proving_ms', st
 type UsageColumns = { owner: string } & SettingsColumns & TotalsColumns & StorageColumns;
 type QuotaColumns = Limits & { daily_proofs: string | null };
 
-const isDayIn = ({ from, to }: DayRange): Sql => sql`day BETWEEN ${param(from)} AND ${param(to)}`;
+/** The UTC day to which usage is added. */
+export const TODAY = sql`(now() AT TIME ZONE 'UTC')::date`;
+
+/** Returns an SQL condition: `owner` has dedicated workers. */
+export const hasDedicatedWorkers = (owner = sql`tasks.owner`): Sql =>
+  sql`((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
+
+export const isDayIn = ({ from, to }: DayRange): Sql => sql`day BETWEEN ${param(from)} AND ${param(to)}`;
 
 /** Builds a query for the settings, storage and usage of the owners that `names` selects. */
 const usageQuery = (names: Sql, isInRange: Sql) => sql<UsageColumns>`
@@ -58,7 +65,7 @@ SELECT * FROM changed`;
 const quotaQuery = (owner: Sql, defaultDailyMax: number | null) => sql<QuotaColumns>`
 SELECT pending_proofs_max, daily.max AS daily_proofs_max, CASE WHEN daily.max IS NOT NULL THEN
   coalesce((SELECT proofs + failed + cancelled FROM owner_usage
-            WHERE owner = ${owner} AND day = (now() AT TIME ZONE 'UTC')::date), 0)
+            WHERE owner = ${owner} AND day = ${TODAY}), 0)
     + coalesce((SELECT sum(pending + running) FROM task_counts WHERE owner = ${owner}), 0)
   END AS daily_proofs
 FROM (SELECT ${owner}::text AS owner) AS given LEFT JOIN owners USING (owner)

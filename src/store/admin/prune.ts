@@ -13,7 +13,7 @@ import { ago, cutoffTime, DatabaseClock, databaseTime } from '../clock.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { assertSchemaCompatible } from '../migrations/index.ts';
-import { param, type Run, type Sql, sql } from '../sql.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { mergeOldSpans } from '../tasks/deletions.ts';
 
 export interface PruneOptions {
@@ -93,18 +93,19 @@ export async function pruneStep(run: Run, cutoff: Date): Promise<Pruned | undefi
 export async function pruneHistory(run: Run, retentionMs: number): Promise<boolean> {
   const before = ago(param(retentionMs));
   const limit = param(STEP_ROWS);
+  const deleteDays = (table: string): Sql => sql`
+    DELETE FROM ${raw(table)} WHERE ctid = ANY(ARRAY(
+      SELECT ctid FROM ${raw(table)} WHERE day < (${before})::date ORDER BY day LIMIT ${limit}))
+    RETURNING 1`;
   const deleted = await run(sql`
     WITH audit_rows AS (${deleteAuditRows({ before, condition: sql`true`, limit })}
     ), keys AS (
       DELETE FROM api_keys WHERE id = ANY(ARRAY(
         SELECT id FROM api_keys WHERE expires_at <= ${before} LIMIT ${limit}))
       RETURNING 1
-    ), days AS (
-      DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
-        SELECT ctid FROM owner_usage WHERE day < (${before})::date ORDER BY day LIMIT ${limit}))
-      RETURNING 1
-    )
-    SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`);
+    ), owner_days AS (${deleteDays('owner_usage')}), worker_days AS (${deleteDays('worker_usage')}),
+    circuit_days AS (${deleteDays('circuit_usage')})
+    TABLE audit_rows UNION ALL TABLE keys UNION ALL TABLE owner_days UNION ALL TABLE worker_days UNION ALL TABLE circuit_days`);
   const merged = await run(mergeOldSpans(before, limit));
   return deleted.length + merged.length >= STEP_ROWS;
 }

@@ -1,6 +1,6 @@
 /** What the leader and the services report about themselves, and what the gateway's diagnosis reads. */
 import type { ClusterMember } from '../../api/monitoring.ts';
-import type { WorkerStatus } from '../../api/workers.ts';
+import type { PoolStatus, WorkerStatus } from '../../api/workers.ts';
 import type { ServiceExit } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
 import type { VersionWorkers } from '../circuits/preloads.ts';
@@ -48,8 +48,12 @@ export interface Symptoms {
   /** Present if all recent attempts have failed, and no single owner's circuits can be the cause. */
   readonly failing_network?: FailedAttempts | undefined;
   readonly failing_circuits?: readonly FailedAttempts[];
-  /** Pending tasks that no worker may run, by circuit and task owner. `needed_bytes` is null if no worker serves the owner. */
-  readonly unschedulable?: readonly { readonly circuit: OwnedCircuit; readonly needed_bytes: number | null }[];
+  /** Pending tasks that no worker may run, by circuit, task owner and pool. `needed_bytes` is null if no worker serves those. */
+  readonly unschedulable?: readonly {
+    readonly circuit: OwnedCircuit;
+    readonly pool?: string | undefined;
+    readonly needed_bytes: number | null;
+  }[];
 }
 
 /** A part of the network through which every proof passes: the leader's main thread or verifier, Raft or PostgreSQL. */
@@ -69,6 +73,7 @@ export interface PublishedStatus {
   readonly symptoms: Symptoms;
   readonly members: MemberStatus[];
   readonly workers: WorkerStatus[];
+  readonly pools?: PoolStatus[];
   readonly worker_count: number;
   readonly ended_count: number;
   /** The deaths of the last hour. `latest` has those of a few workers that are still listed, with the time of the last. */
@@ -144,7 +149,7 @@ interface DamagedFile extends OwnedCircuit {
 /** The input of the gateway's diagnosis. */
 export interface HealthFacts {
   readonly hasLeader: boolean;
-  /** The `capacityKey` of each pool and task kind that has an eligible worker. */
+  /** The `capacityKey` of each kind of task that has an eligible worker. */
   readonly capacity: readonly string[];
   readonly services: readonly ServiceFacts[];
   /** Whether commits have been waiting for a synchronous standby. Only read if there is no leader. */

@@ -13,6 +13,7 @@ import {
   systemCodeOf,
   type WorkerAdvice,
   type WorkerFigures,
+  type WorkerLimits,
   type WorkerPool,
   ZkraftError,
 } from '../../common/index.ts';
@@ -47,7 +48,8 @@ export interface WorkerActions {
     ttlMs: number | null;
     isEphemeral?: boolean | undefined;
     addresses: readonly string[];
-    limits?: { owners?: readonly string[] | undefined; slots?: number | undefined };
+    limits?: WorkerLimits;
+    /** Only the Helm chart describes its pools. */
     pool?: WorkerPool | undefined;
   }): Promise<{
     invitation: InvitationStatus;
@@ -58,6 +60,8 @@ export interface WorkerActions {
   /** Lists the invitations that have not expired or still have ephemeral workers, oldest first. */
   invitations(args: object): Promise<InvitationStatus[]>;
   uninvite(args: { invitationId: string }): Promise<null>;
+  /** Removes a pool that has no invitation, worker or unfinished task. */
+  remove_pool(args: { name: string }): Promise<null>;
 }
 
 export type WorkerAction = keyof WorkerActions;

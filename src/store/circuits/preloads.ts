@@ -4,9 +4,10 @@
  * A circuit has at most two requests: one for its default version, and one for the other version that was requested last.
  */
 import { fromHex, toHex } from '../../common/index.ts';
+import { hasDedicatedWorkers } from '../admin/owners.ts';
 import { ago } from '../clock.ts';
 import { param, type Run, sql } from '../sql.ts';
-import { hasDedicatedWorkers, leaderReport } from '../tasks/waiting-reasons.ts';
+import { leaderReport } from '../tasks/waiting-reasons.ts';
 
 export interface PreloadRequest {
   readonly digest: string;
@@ -17,6 +18,8 @@ export interface PreloadRequest {
   readonly versions: readonly string[];
   /** Whether the circuit's owner has dedicated workers. */
   readonly isDedicated: boolean;
+  /** The pool that the owner of a registered circuit has given it. */
+  readonly pool?: string | undefined;
 }
 
 export interface PreloadCounts {
@@ -70,18 +73,19 @@ export async function requestPreload(run: Run, digest: string): Promise<void> {
       AND (digest = ${version} OR (preload_at IS NOT NULL AND NOT is_default))`);
 }
 
-type RequestColumns = { digest: Buffer; id: number; versions: Buffer[]; is_dedicated: boolean };
+type RequestColumns = { digest: Buffer; id: number; versions: Buffer[]; is_dedicated: boolean; pool: string | null };
 
 /** Returns the current requests, oldest first. */
 export async function readPreloadRequests(run: Run): Promise<PreloadRequest[]> {
   const rows = await run(sql<RequestColumns>`
     SELECT digest, ${REQUEST_ID} AS id, ${hasDedicatedWorkers(sql`v.owner`)} AS is_dedicated, ARRAY(
       SELECT digest FROM circuit_versions WHERE owner = v.owner AND circuit_id = v.circuit_id ORDER BY is_default DESC
-    ) AS versions
+    ) AS versions, (SELECT pool FROM circuit_pools WHERE owner = v.owner AND circuit_id = v.circuit_id)
     FROM circuit_versions v WHERE ${IS_REQUESTED} ORDER BY preload_at`);
   return rows.map((row) => {
     const versions = row.versions.map((digest) => toHex(digest));
     const [defaultDigest = ''] = versions;
-    return { digest: toHex(row.digest), id: row.id, defaultDigest, versions, isDedicated: row.is_dedicated };
+    const request = { digest: toHex(row.digest), id: row.id, defaultDigest, versions, isDedicated: row.is_dedicated };
+    return row.pool === null ? request : { ...request, pool: row.pool };
   });
 }

@@ -352,7 +352,8 @@ export class CircuitStore implements CircuitRegistry {
         WITH cancelled AS (
           UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION} WHERE ${isRemoved} AND finished_at IS NULL
           RETURNING *
-        ), audited AS (${auditRejections(sql`cancelled`, 'cancelled')})
+        ), audited AS (${auditRejections(sql`cancelled`, 'cancelled')}
+        ), unpooled AS (DELETE FROM circuit_pools WHERE ${isRemoved})
         UPDATE circuit_versions SET retired_at = now(), is_default = false
         WHERE ${isRemoved} AND retired_at IS NULL RETURNING digest`),
     );

@@ -64,7 +64,7 @@ export interface BatchRow
   extends BatchProgress,
     Pick<TaskRow, 'id' | 'owner' | 'circuit_id' | 'circuit_digest' | 'trees' | 'metadata' | 'request_id' | 'trace_id'>,
     Pick<TaskRow, 'created_at' | 'started_at' | 'completed_at' | 'cancel_requested_at' | 'proving_seconds' | 'fault'>,
-    Pick<TaskRow, 'priority' | 'expires_at'> {
+    Pick<TaskRow, 'priority' | 'expires_at' | 'pool'> {
   /** Payload of the first item. */
   readonly payload: TaskPayload;
   /** The tree version at which a transition chain starts. */
@@ -140,21 +140,21 @@ function insertion(id: string, batch: NewBatch, key: DataKey): Sql {
   return sql`
 WITH batch AS (
   INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
-                       trees, from_version, payload, group_key, expires_at, proof_hash)
+                       trees, from_version, payload, group_key, expires_at, proof_hash, pool)
   SELECT  ${id}, ${owner}, ${contentHash}, ${isFresh}, ${circuitId}, ${fromHex(batch.circuitDigest)},
           ${priority}, ${requestId}, cardinality(${itemIds}), ${sharedTrees}, ${batch.fromVersion}, ${sharedPayload},
-          ${groupKeyOf(key, batch)}, ${batch.expiresAt}, ${proofHash}
+          ${groupKeyOf(key, batch)}, ${batch.expiresAt}, ${proofHash}, ${batch.pool}
   WHERE zkraft_proved_in_batches(${owner}, ${reuseHash}) IS NULL
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
-  RETURNING id, owner, circuit_id, circuit_digest, priority, request_id, size, trees, expires_at
+  RETURNING id, owner, circuit_id, circuit_digest, priority, request_id, size, trees, expires_at, pool
 ), items AS (
   -- Only whole batches are deduplicated, so the items are fresh and have no content hash.
   INSERT INTO tasks (id, batch_id, position, payload, owner, fresh, circuit_id, circuit_digest, priority, trees, link,
-                     input_bytes, storage_bytes, metadata, traceparent, expires_at)
+                     input_bytes, storage_bytes, metadata, traceparent, expires_at, pool)
   SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, true, coalesce(given.circuit, circuit_id),
          coalesce(given.digest, circuit_digest), priority, given.trees::jsonb, given.link::json,
          given.input_bytes, given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb, ${batch.traceparent}::text,
-         expires_at
+         expires_at, pool
   FROM batch, ${unnest('given', itemArrays, 'number')}
 ), held AS (
   INSERT INTO task_trees SELECT batch.id, tree.id, min(tree.version)
@@ -181,7 +181,7 @@ FROM batches WHERE id = ${duplicateId('batches', owner, sharing)}`;
  * status out of the subquery, so the planner must find the item by its batch.
  */
 const itemAt = (position: Sql, status: TaskStatus): Sql => sql`(
-  SELECT id, status, position, owner, circuit_digest, worker_id, error_code, error_message, failures, not_before
+  SELECT id, status, position, owner, pool, circuit_digest, worker_id, error_code, error_message, failures, not_before
   FROM tasks WHERE batch_id = batches.id AND position = ${position} OFFSET 0
 ) AS tasks WHERE status = '${raw(status)}'`;
 
@@ -192,7 +192,7 @@ const ITEM_COUNTS = TASK_STATUSES.map((status) =>
 interface BatchColumns
   extends Pick<TaskColumns, 'id' | 'owner' | 'circuit_id' | 'trees' | 'metadata' | 'request_id'>,
     Pick<TaskColumns, 'attempt' | 'created_at' | 'started_at' | 'cancel_requested_at' | 'traceparent' | 'proving_ms'>,
-    Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures' | 'priority' | 'expires_at'>,
+    Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures' | 'priority' | 'expires_at' | 'pool'>,
     Record<`count_${TaskStatus}`, number>,
     WaitColumns {
   status: 'open' | TerminalStatus;
@@ -211,7 +211,7 @@ interface BatchColumns
  */
 const find = (id: string, owner: string | undefined) => sql<BatchColumns>`
 SELECT id, owner, status, circuit_id, circuit_digest, trees, request_id, created_at, cancel_requested_at, size, from_version,
-  priority, expires_at, ended_at, last_proof_at, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
+  priority, expires_at, pool, ended_at, last_proof_at, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
   (SELECT sum(proving_ms) FROM tasks WHERE batch_id = batches.id AND batches.ended_at IS NOT NULL
    HAVING every(proving_ms IS NOT NULL)) AS proving_ms
 FROM batches
@@ -519,6 +519,7 @@ function batchRowOf(row: BatchColumns): BatchRow {
     attempt: row.attempt,
     priority: row.priority,
     expires_at: row.expires_at,
+    pool: row.pool,
     fault: faultOf({ ...row, status: 'failed' }),
     failure:
       row.error_code === null

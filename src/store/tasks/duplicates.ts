@@ -1,6 +1,6 @@
 /**
  * Decides which requests share a task or batch. Any request can reuse finished proofs. An unfinished task can still be
- * cancelled or expire, so only requests without an idempotency key, and with the same deadline, share one.
+ * cancelled or expire, so only requests without an idempotency key, and with the same deadline and pool, share one.
  */
 import type { DataKey } from '../encryption.ts';
 import { param, raw, type Sql, sql } from '../sql.ts';
@@ -17,16 +17,18 @@ export interface Sharing {
   readonly proofHash: Buffer | null;
 }
 
-export function sharingOf(key: DataKey, { owner, contentHash, fresh, idempotencyKey, expiresAt }: Submission): Sharing {
-  const hashOf = (...terms: string[]): Buffer => key.mac('task content', owner, contentHash, ...terms);
+export function sharingOf(key: DataKey, submission: Submission): Sharing {
+  const { owner, contentHash, fresh, idempotencyKey, expiresAt, pool } = submission;
+  const terms = [expiresAt?.toISOString(), pool && `pool ${pool}`].filter((term) => term !== undefined);
+  const hashOf = (...more: string[]): Buffer => key.mac('task content', owner, contentHash, ...more);
   const statements = hashOf();
   const reuseHash = fresh ? null : statements;
   const isFresh = fresh || idempotencyKey !== undefined;
   return {
-    contentHash: expiresAt === undefined ? statements : hashOf(expiresAt.toISOString()),
+    contentHash: terms.length === 0 ? statements : hashOf(...terms),
     isFresh,
     reuseHash,
-    proofHash: isFresh || expiresAt !== undefined ? reuseHash : null,
+    proofHash: isFresh || terms.length > 0 ? reuseHash : null,
   };
 }
 

@@ -5,6 +5,7 @@
 
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { kindOf, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
+import { hasDedicatedWorkers } from '../admin/owners.ts';
 import { plainArray } from '../arrays.ts';
 import { ago } from '../clock.ts';
 import type { Database } from '../database.ts';
@@ -12,7 +13,6 @@ import type { DataKey, Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
 import { raw, sql } from '../sql.ts';
 import type { Submission } from './submission-types.ts';
-import { hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
 export const INPUT_COLUMN = sql`(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext`;

@@ -49,9 +49,9 @@ WITH given AS (
   SELECT * FROM ${relationOf(tasks)}
 ), task AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-                     priority, request_id, input_bytes, storage_bytes, metadata, traceparent, expires_at, proof_hash)
+                     priority, request_id, input_bytes, storage_bytes, metadata, traceparent, expires_at, proof_hash, pool)
   SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-         priority, request_id, octet_length(ciphertext), storage_bytes, metadata, traceparent, expires_at, proof_hash
+         priority, request_id, octet_length(ciphertext), storage_bytes, metadata, traceparent, expires_at, proof_hash, pool
   FROM given WHERE zkraft_proved_in_tasks(owner, reuse_hash) IS NULL ORDER BY owner, content_hash
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING id, owner, circuit_id, request_id
@@ -70,8 +70,8 @@ SELECT id FROM task`;
  * Inserts tasks in one statement and returns the IDs that were inserted. The other tasks are duplicates.
  *
  * The gateway never calls the leader. Instead, the statement fires the trigger `tasks_inserted`, which runs
- * `zkraft_add_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql.
- * That function sends each owner's name on the channel `zkraft_task_inserted`. After the commit, the leader receives it
+ * `zkraft_add_tasks` in src/store/migrations/sql/0014_pools.up.sql.
+ * That function sends each lane's name on the channel `zkraft_task_inserted`. After the commit, the leader receives it
  * through `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
  */
 export async function insertTasks(tasks: readonly EncryptedTask[], run: Run): Promise<ReadonlySet<string>> {
@@ -88,6 +88,7 @@ const relationOf = (tasks: readonly EncryptedTask[]): Sql =>
     reuse_hash: sql`${tasks.map(({ sharing }) => sharing.reuseHash)}::bytea[]`,
     proof_hash: sql`${tasks.map(({ sharing }) => sharing.proofHash)}::bytea[]`,
     expires_at: sql`${tasks.map(({ task }) => task.expiresAt)}::timestamptz[]`,
+    pool: sql`${tasks.map(({ task }) => task.pool)}::text[]`,
     circuit_id: sql`${tasks.map(({ task }) => task.circuitId)}::text[]`,
     circuit_digest: sql`${tasks.map(({ task }) => Buffer.from(task.circuitDigest, 'hex'))}::bytea[]`,
     payload: sql`${tasks.map(({ task }) => JSON.stringify(task.payload))}::jsonb[]`,

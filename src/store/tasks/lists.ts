@@ -100,10 +100,11 @@ function itemsByStatus(bounds: PageBounds, status: string, ofOwner: Sql | undefi
     WHERE request_id IS NULL AND ${hasStatus} AND ${canBeLeased} AND ${pageOf(bounds)})`;
 }
 
-/** Returns a query for a page of an owner's pending tasks of each priority. The caller merges them into one page. */
+/** Returns a query for a page of an owner's pending tasks of each pool and priority. The caller merges them into one page. */
 const pendingOf = (owner: string, bounds: PageBounds): Sql => sql`
-  SELECT found.* FROM generate_series(0, 9) AS level, LATERAL (
-    SELECT * FROM tasks WHERE status = 'pending' AND owner COLLATE "C" = ${owner} AND priority = level AND ${pageOf(bounds)}) AS found`;
+  SELECT found.* FROM (SELECT DISTINCT pool FROM task_counts WHERE owner = ${owner}) AS lane, generate_series(0, 9) AS level, LATERAL (
+    SELECT * FROM tasks WHERE status = 'pending' AND owner COLLATE "C" = ${owner} AND coalesce(tasks.pool, '') = lane.pool
+      AND priority = level AND ${pageOf(bounds)}) AS found`;
 
 export interface TaskPage extends PageQuery {
   readonly owner?: string | undefined;

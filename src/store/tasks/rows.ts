@@ -30,7 +30,7 @@ const summaryColumns = (
 ): Sql => sql`id, owner, circuit_id, priority, attempt, created_at,
   batch_id, position, failures, ${column('payload')}, ${column('request_id')}, ${column('trees')}, ${HEX_DIGEST_COLUMN},
   traceparent, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at,
-  cancel_requested_by, resubmitted_from, metadata, expires_at`;
+  cancel_requested_by, resubmitted_from, metadata, expires_at, pool`;
 export const SUMMARY_COLUMNS = summaryColumns(inheritedColumn);
 export interface SummaryColumns {
   readonly id: string;
@@ -39,6 +39,7 @@ export interface SummaryColumns {
   readonly payload: TaskPayload;
   readonly priority: number;
   readonly expires_at: Date | null;
+  readonly pool: string | null;
   readonly attempt: number;
   readonly request_id: string;
   readonly created_at: Date;

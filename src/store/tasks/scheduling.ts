@@ -9,7 +9,10 @@
  */
 import { type Logger, type TaskStatus, toHex, ZkraftError } from '../../common/index.ts';
 import { type FailureHistory, failureRuleOf, type StagesMs } from '../../tasks/index.ts';
-import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
+import { countLeases, countPresence, mergeWorkers, type Presence } from '../admin/accounts.ts';
+import { countOutcomes, isDatabaseOf, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
+import { TODAY } from '../admin/owners.ts';
+import { type PoolStore, type StoredPool, storePools } from '../admin/pools.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import { bytesArray, plainArray, textArray, timeArray, unnest } from '../arrays.ts';
 import { type AuditContext, auditChanged } from '../audit.ts';
@@ -22,15 +25,23 @@ import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
 import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { TaskInputs } from './inputs.ts';
-import { type ReadyFilter, type ReadyKey, type ReadyTask, readyTasksOf, selectReady } from './ready.ts';
+import {
+  type LaneKey,
+  laneName,
+  laneOfName,
+  type ReadyFilter,
+  type ReadyKey,
+  type ReadyTask,
+  readyTasksOf,
+  selectReady,
+} from './ready.ts';
 import { inheritedColumn, type TaskEvent, traceOf } from './rows.ts';
 import { type Expiries, readExpiries } from './terms.ts';
 import { TRACED_JSON, type TracedJson, type TracedTask, tracedTaskOf } from './traced.ts';
 import { HAS_LEADER } from './waiting-reasons.ts';
 
-/** The pending tasks of one owner and circuit version. */
-export interface PendingCount {
-  readonly owner: string;
+/** The pending tasks of one lane and circuit version. */
+export interface PendingCount extends LaneKey {
   readonly circuitDigest: string;
   /** Whether the owner has dedicated workers. */
   readonly isDedicated: boolean;
@@ -39,9 +50,9 @@ export interface PendingCount {
   readonly ageMs: number;
 }
 
-export interface ReadyOwners {
-  /** The owners that have pending tasks. */
-  readonly owners: readonly string[];
+export interface ReadyLanes {
+  /** The lanes that have pending tasks. */
+  readonly lanes: readonly LaneKey[];
   /** The weights other than 1, by owner. */
   readonly weights: ReadonlyMap<string, number>;
 }
@@ -74,8 +85,8 @@ export interface TaskProjection {
   readonly status: TaskStatus;
   readonly attempt: number;
   /**
-   * ID of the worker that holds the lease, or that held the lease when the task completed or failed. Null if the task
-   * is pending or cancelled.
+   * ID of the worker that holds the lease, or that held the lease when the task ended. Null if the task
+   * is pending.
    */
   readonly workerId: string | null;
   /** Index of the Raft log entry that granted the live lease, or the lease that completed the task. */
@@ -92,6 +103,10 @@ export interface TaskProjection {
   readonly publicSignals: Uint8Array | null;
   /** Proving time of the lease that this change ends, which is added to the task's cost and the owner's usage. Default 0. */
   readonly provingMs?: number | undefined;
+  /** The worker that held that lease and its pool, and whether the attempt ended in an error, for the accounts. */
+  readonly holderId?: string | undefined;
+  readonly holderPool?: string | undefined;
+  readonly hasFailed?: boolean | undefined;
   readonly stagesMs?: StagesMs | undefined;
   /** Error code. Required for a failed task, and null for a completed one. */
   readonly errorCode: string | null;
@@ -108,7 +123,7 @@ export interface ClusterRow {
 }
 
 /**
- * Carries the owners of new tasks. The sender is `zkraft_add_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql,
+ * Carries the lanes of new tasks. The sender is `zkraft_add_tasks` in src/store/migrations/sql/0014_pools.up.sql,
  * whose trigger fires on each insert, such as that of `insertTasks` in src/store/tasks/insert-batcher.ts.
  */
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
@@ -126,39 +141,42 @@ export const PROJECTION_CONNECTION = 'zkraft projection';
 export const PROJECTION_ROWS_MAX = 2_000;
 const PAGE_ROWS_MAX = 10_000;
 
-/** Returns the owners of pending tasks, and then the owners that have a weight. */
-const READY_OWNERS = sql<{ owner: string; weight: number | null }>`
-SELECT owner, NULL::int AS weight FROM task_counts GROUP BY owner HAVING sum(pending) > 0
-UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
+type LaneColumns = { owner: string; pool: string };
+const laneOf = ({ owner, pool }: LaneColumns): LaneKey => (pool === '' ? { owner } : { owner, pool });
+
+/** Returns the lanes of pending tasks, and then the owners that have a weight. */
+const READY_LANES = sql<LaneColumns & { weight: number | null }>`
+SELECT owner, pool, NULL::int AS weight FROM task_counts GROUP BY owner, pool HAVING sum(pending) > 0
+UNION ALL SELECT owner, '', weight FROM owners WHERE weight <> 1`;
 
 const PENDING_AGE_MS_MAX = raw(5_000);
-type PendingColumns = { owner: string; circuit_digest: Buffer; is_dedicated: boolean; tasks: string; age_ms: string };
+type PendingColumns = LaneColumns & { circuit_digest: Buffer; is_dedicated: boolean; tasks: string; age_ms: string };
 const RECENT_SINCE = sql`now() - interval '${PENDING_AGE_MS_MAX} ms'`;
 /**
  * Reads the counts, and takes the ages from the newest pending tasks. Items that inherit their request ID are found by
  * the owners of new batches. A count that those do not reach has older tasks.
  */
 const COUNT_PENDING = sql<PendingColumns>`
-SELECT owner, circuit_digest, counts.tasks, owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
+SELECT owner, circuit_digest, pool, counts.tasks, owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
   CASE WHEN recent.tasks = counts.tasks THEN extract(epoch FROM now() - oldest) * 1000 ELSE ${PENDING_AGE_MS_MAX} END AS age_ms
-FROM (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0) AS counts
+FROM (SELECT owner, circuit_digest, pool, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2, 3 HAVING sum(pending) > 0) AS counts
 LEFT JOIN (
-  SELECT owner, circuit_digest, count(*) AS tasks, min(created_at) AS oldest FROM (
-    (SELECT owner, circuit_digest, created_at FROM tasks
+  SELECT owner, circuit_digest, coalesce(pool, '') AS pool, count(*) AS tasks, min(created_at) AS oldest FROM (
+    (SELECT owner, circuit_digest, pool, created_at FROM tasks
      WHERE status COLLATE "C" = 'pending' AND request_id IS NOT NULL AND created_at > ${RECENT_SINCE}
      ORDER BY created_at DESC, id DESC LIMIT 1000)
     UNION ALL
     (SELECT items.* FROM (
-       SELECT DISTINCT owner, priority FROM (
-         SELECT owner, priority FROM batches WHERE group_key IS NOT NULL AND status = 'open' AND created_at > ${RECENT_SINCE}
+       SELECT DISTINCT owner, coalesce(pool, '') AS pool, priority FROM (
+         SELECT owner, pool, priority FROM batches WHERE group_key IS NOT NULL AND status = 'open' AND created_at > ${RECENT_SINCE}
          ORDER BY created_at DESC LIMIT 200) AS newest
      ) AS submitters, LATERAL (
-       SELECT owner, circuit_digest, created_at FROM tasks
-       WHERE status = 'pending' AND owner COLLATE "C" = submitters.owner AND priority = submitters.priority
-         AND created_at > ${RECENT_SINCE} AND request_id IS NULL
+       SELECT owner, circuit_digest, pool, created_at FROM tasks
+       WHERE status = 'pending' AND owner COLLATE "C" = submitters.owner AND coalesce(pool, '') = submitters.pool
+         AND priority = submitters.priority AND created_at > ${RECENT_SINCE} AND request_id IS NULL
        ORDER BY created_at DESC LIMIT (SELECT 1000)
      ) AS items LIMIT 1000)) AS newest
-  GROUP BY 1, 2) AS recent USING (owner, circuit_digest)`;
+  GROUP BY 1, 2, 3) AS recent USING (owner, circuit_digest, pool)`;
 
 /** The predicate of `tasks_cancel_requested_idx`. */
 const IS_CANCELLING = sql`cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')`;
@@ -202,7 +220,7 @@ WHERE application_name = ${PROJECTION_CONNECTION} AND pid <> pg_backend_pid()
  *
  * - `moved` advances the cursor by compare-and-set. If that fails, the other parts write nothing.
  * - `decided` holds the new rows, and `written` stores those that pass their task's fence.
- * - `statistics` and `counted` add the written outcomes to the statistics and to the owners' usage.
+ * - `statistics`, `counted` and `countLeases` add the written outcomes to the statistics, the owners' usage and the accounts.
  * - `recorded` stores the events of the tasks' histories that their rows do not stand for.
  *
  * With `isTraced`, the statement returns the sampled tasks that it has finished.
@@ -237,12 +255,13 @@ WITH moved AS (
   WHERE tasks.id = decided.id AND CASE WHEN tasks.status NOT IN ('completed', 'failed', 'cancelled')
     THEN (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index) END
   RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, tasks.started_index, decided.proving_ms,
+    tasks.circuit_id, tasks.circuit_digest, holder_id, holder_pool, has_failed,
     ${isTraced ? TRACED_JSON : sql`NULL::json`} AS traced
 ), statistics AS (${countOutcomes(sql`written`)}
-), counted AS (
+), ${countLeases(sql`written`)}, counted AS (
   -- The fence admits each change only once, so a repeated write counts nothing.
   INSERT INTO owner_usage AS usage (owner, day, proofs, failed, cancelled, proving_ms)
-  SELECT owner, (now() AT TIME ZONE 'UTC')::date, count(*) FILTER (WHERE status = 'completed'),
+  SELECT owner, ${TODAY}, count(*) FILTER (WHERE status = 'completed'),
          count(*) FILTER (WHERE status = 'failed'), count(*) FILTER (WHERE status = 'cancelled'), sum(proving_ms)
   FROM written WHERE status IN ('completed', 'failed', 'cancelled') OR proving_ms > 0 GROUP BY owner
   ON CONFLICT (owner, day) DO UPDATE SET proofs = usage.proofs + excluded.proofs,
@@ -273,6 +292,7 @@ export interface SchedulingParts {
   readonly keyring: Keyring;
   readonly circuits: CircuitStore;
   readonly monitoring: MonitoringStore;
+  readonly pools: PoolStore;
   readonly workerRequests: WorkerRequestQueue;
   readonly listener: Listener;
   readonly logger: Logger;
@@ -281,6 +301,7 @@ export interface SchedulingParts {
 /** Operations for the coordinator leader. */
 export class PgSchedulingStore {
   readonly leaderStatus: StatusStore;
+  readonly pools: Pick<PoolStore, 'names' | 'remove'>;
   readonly workerRequests: WorkerRequestQueue;
   /** Receives the sampled tasks that `project` has finished. Each arrives at most once: not at all if the response is lost. */
   onTraced: ((tasks: readonly TracedTask[]) => void) | undefined;
@@ -295,6 +316,7 @@ export class PgSchedulingStore {
 
   constructor({ database, projection, queue, keyring, circuits, listener, logger, ...parts }: SchedulingParts) {
     this.leaderStatus = parts.monitoring;
+    this.pools = parts.pools;
     this.workerRequests = parts.workerRequests;
     this.#database = database;
     this.#projection = projection;
@@ -324,7 +346,7 @@ export class PgSchedulingStore {
   /**
    * Returns ready tasks in queue order.
    *
-   * - `after`: one position for each owner and priority to read. Only tasks that follow the position are returned.
+   * - `after`: one position for each lane and priority to read. Only tasks that follow the position are returned.
    * - `limit`: maximum number of tasks per position.
    * - `options.nowMs`: tasks whose retry backoff has not ended by this time are omitted. Default: the current time.
    * - `options.except`: IDs of tasks to omit.
@@ -340,17 +362,17 @@ export class PgSchedulingStore {
     return readyTasksOf(rows).sort((a, b) => b.priority - a.priority);
   }
 
-  /** Finds the owners with pending tasks. The cost grows with the number of those owners, not with their backlogs. */
-  async readyOwners(): Promise<ReadyOwners> {
-    const rows = await this.#queue.query('finding the owners of pending tasks', READY_OWNERS);
-    const owners: string[] = [];
+  /** Finds the lanes with pending tasks. The cost grows with the number of those lanes, not with their backlogs. */
+  async readyLanes(): Promise<ReadyLanes> {
+    const rows = await this.#queue.query('finding the owners of pending tasks', READY_LANES);
+    const lanes: LaneKey[] = [];
     const weights = new Map<string, number>();
-    for (const { owner, weight } of rows) {
-      if (weight === null) owners.push(owner);
-      else weights.set(owner, weight);
+    for (const row of rows) {
+      if (row.weight === null) lanes.push(laneOf(row));
+      else weights.set(row.owner, row.weight);
     }
-    owners.sort();
-    return { owners, weights };
+    lanes.sort((a, b) => (laneName(a) < laneName(b) ? -1 : 1));
+    return { lanes, weights };
   }
 
   /**
@@ -401,12 +423,14 @@ export class PgSchedulingStore {
   }
 
   /**
-   * Calls `listener` with the owners of newly inserted tasks. Several inserts may result in one call. Each time the
-   * notification connection is established, the owners are undefined, because notifications may have been lost. They
+   * Calls `listener` with the lanes of newly inserted tasks. Several inserts may result in one call. Each time the
+   * notification connection is established, the lanes are undefined, because notifications may have been lost. They
    * are also undefined after a change of a priority or deadline. Returns a function that unsubscribes.
    */
-  onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
-    return this.#on(INSERTED_CHANNEL, (owners) => listener(owners?.has('') ? undefined : owners));
+  onInserted(listener: (lanes: readonly LaneKey[] | undefined) => void): () => void {
+    return this.#on(INSERTED_CHANNEL, (names) =>
+      listener(!names || names.has('') ? undefined : [...names].map(laneOfName)),
+    );
   }
 
   /** Subscribes to cancellation requests, in the same way as `onInserted`. */
@@ -545,21 +569,39 @@ export class PgSchedulingStore {
   }
 
   /**
-   * Stores, for each `capacityKey`, the most memory in bytes that any one worker offers. Does nothing if another cluster
-   * owns the database.
+   * Stores, for each `capacityKey`, the most memory in bytes that any one worker offers, and the pools that have
+   * invitations or workers. Does nothing if another cluster owns the database.
    */
-  async publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
+  async publishCapacity(
+    clusterId: string,
+    capacity: Readonly<Record<string, number>>,
+    pools: readonly StoredPool[],
+  ): Promise<void> {
     await this.#projection.query(
       'storing the capacity of the workers',
-      sql`UPDATE cluster SET capacity = ${JSON.stringify(capacity)} WHERE cluster_id = ${clusterId}`,
+      sql`WITH stored AS (${storePools(pools, isDatabaseOf(param(clusterId)))})
+        UPDATE cluster SET capacity = ${JSON.stringify(capacity)} WHERE cluster_id = ${clusterId}`,
     );
   }
 
-  /** Counts pending tasks by owner and circuit. The cost does not grow with the number of tasks. */
+  /**
+   * Adds to the connected time of workers, unless another cluster owns the database. This and `mergeWorkers` use the
+   * connection of `project`, which writes the same rows in another order.
+   */
+  async addPresence(clusterId: string, presences: readonly Presence[]): Promise<void> {
+    await this.#projection.query('storing connected time', countPresence(presences, isDatabaseOf(param(clusterId))));
+  }
+
+  /** Bounds the accounts of the workers other than `presentIds`. */
+  async mergeWorkers(presentIds: readonly string[]): Promise<void> {
+    await this.#projection.query('merging the accounts of workers', mergeWorkers(presentIds));
+  }
+
+  /** Counts pending tasks by lane and circuit. The cost does not grow with the number of tasks. */
   async countPending(): Promise<readonly PendingCount[]> {
     const rows = await this.#database.query('counting pending tasks', COUNT_PENDING);
     return rows.map((row) => ({
-      owner: row.owner,
+      ...laneOf(row),
       circuitDigest: toHex(row.circuit_digest),
       isDedicated: row.is_dedicated,
       tasks: Number(row.tasks),
@@ -656,6 +698,9 @@ const changesOf = (rows: readonly TaskProjection[], events: readonly TaskEvent[]
     error_message: sql`${textArray(rows.map((row) => row.errorMessage))}::text[]`,
     failures: sql`${textArray(rows.map(({ failures }) => failures && JSON.stringify(failures)))}::text[]`,
     proving_ms: sql`${plainArray(rows.map((row) => row.provingMs ?? 0))}::bigint[]`,
+    holder_id: sql`${textArray(rows.map((row) => row.holderId))}::text[]`,
+    holder_pool: sql`${textArray(rows.map((row) => row.holderPool))}::text[]`,
+    has_failed: sql`${plainArray(rows.map((row) => Number(row.hasFailed ?? false)))}::boolean[]`,
     stages_ms: sql`${textArray(rows.map(({ stagesMs }) => stagesMs && plainArray(stagesMs)))}::text[]`,
   });
 

@@ -35,6 +35,8 @@ export interface Submission {
   readonly priority: number;
   /** The time at which the tasks fail if they are unfinished. */
   readonly expiresAt?: Date | undefined;
+  /** The pool whose workers are the only ones that may receive the tasks. */
+  readonly pool?: string | undefined;
   readonly requestId: string;
   /** The request's W3C `traceparent` header, from `traceparentOf`. */
   readonly traceparent?: string | undefined;

@@ -6,6 +6,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { ERROR_TABLE, isUuid, ZkraftError } from '../../common/index.ts';
+import { poolNotFound, poolsServing } from '../admin/pools.ts';
 import { unnest } from '../arrays.ts';
 import { readinessError } from '../circuits/versions.ts';
 import type { Database } from '../database.ts';
@@ -27,8 +28,10 @@ import {
 } from './rows.ts';
 import { chainHasNoDeadline, changeTerms, isInTime, type Terms } from './terms.ts';
 
-/** The successor has the original's priority and deadline, unless these options give others. */
+/** The successor has the original's priority, deadline and pool, unless these options give others. */
 export interface ResubmitOptions extends Terms {
+  /** With null, the successor names no pool. Like any new task, it then gets that of its circuit. */
+  readonly pool?: string | null | undefined;
   /** ID of the caller's API key, for the audit log. */
   readonly keyId?: string | undefined;
   /** The request's W3C `traceparent` header. The successor belongs to that trace. */
@@ -79,7 +82,7 @@ interface Successor extends EncryptedInput {
 
 interface InsertOptions
   extends Pick<ControlRequest, 'by' | 'requestId'>,
-    Pick<ResubmitOptions, 'keyId' | 'traceparent' | 'priority' | 'expiresAt'> {
+    Pick<ResubmitOptions, 'keyId' | 'traceparent' | 'priority' | 'expiresAt' | 'pool'> {
   /** Whether to create a successor even if an identical task exists. */
   readonly fresh?: boolean;
   readonly skipsCancelledBatch?: boolean;
@@ -95,6 +98,13 @@ const termOf = (name: 'priority' | 'expires_at'): Sql =>
     ELSE (SELECT batches.${name} FROM batches WHERE batches.id = tasks.batch_id) END`);
 const KEEPS_DEADLINE = isInTime(termOf('expires_at'));
 
+/** Returns an expression on `tasks` for the pool of its successor. */
+const nextPool = (
+  given?: string | null,
+): Sql => sql`coalesce(${given === undefined ? sql`tasks.pool` : sql`${given}::text`},
+  (SELECT pool FROM circuit_pools WHERE owner = tasks.owner AND circuit_id = tasks.circuit_id))`;
+const isUsablePool = (pool: Sql): Sql => sql`(${pool} IS NULL OR ${pool} IN (${poolsServing(sql`tasks.owner`)}))`;
+
 /** The ID of the last task in the line of successors that starts with the task `id`. */
 const latestId = (id: string): Sql => sql`(
 WITH RECURSIVE line AS (
@@ -106,8 +116,14 @@ WITH RECURSIVE line AS (
 )
 SELECT id FROM line ORDER BY depth DESC LIMIT 1)`;
 
-const findLatest = (id: string, owner?: string) => sql<TaskColumns & { storage_bytes: number; is_in_time: boolean }>`
-SELECT ${TASK_COLUMNS}, storage_bytes, ${KEEPS_DEADLINE} AS is_in_time FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
+type LatestColumns = Pick<CandidateColumns, 'is_in_time' | 'has_pool'> & {
+  storage_bytes: number;
+  next_pool: string | null;
+};
+const findLatest = (id: string, owner?: string, pool?: string | null) => sql<TaskColumns & LatestColumns>`
+SELECT ${TASK_COLUMNS}, storage_bytes, ${KEEPS_DEADLINE} AS is_in_time, ${nextPool(pool)} AS next_pool,
+  ${isUsablePool(nextPool(pool))} AS has_pool
+FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
 
 /** Finds a task's successor or, with `mayJoin`, an identical task that other requests can share. */
 const findDuplicate = (id: Sql, mayJoin: boolean) => sql<TaskColumns>`
@@ -131,10 +147,13 @@ const INPUT_COLUMNS = sql<
   InputColumns & Pick<TaskColumns, 'payload'>
 >`id, ${inheritedColumn('payload')}, ${INPUT_COLUMN}`;
 const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, ${HEX_DIGEST_COLUMN}, input_bytes,
-  ${KEEPS_DEADLINE} AS is_in_time, ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
+  ${KEEPS_DEADLINE} AS is_in_time, ${isUsablePool(nextPool())} AS has_pool, ${IS_REPLACED} AS is_replaced,
+  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
 interface CandidateColumns extends Pick<TaskColumns, 'id' | 'owner' | 'batch_id' | 'circuit_digest'> {
   input_bytes: number;
   is_in_time: boolean;
+  /** Whether the successor's pool, if it has one, can serve the owner. */
+  has_pool: boolean;
   is_replaced: boolean;
   has_input: boolean | null;
 }
@@ -167,8 +186,9 @@ WHERE created_at <= ${filter.createdUntil} ORDER BY created_at, id`;
 /** The originals must be single tasks, or items of one batch. Locking several batches could deadlock with the leader. */
 function insertion(successors: readonly Successor[], options: InsertOptions) {
   const { by, keyId, priority, expiresAt } = options;
-  // With another deadline, the hash of the content no longer tells who may join the successor.
-  const isUnshared = options.fresh === true || expiresAt !== undefined;
+  const pool = nextPool(options.pool);
+  // With another deadline or pool, the hash of the content no longer tells who may join the successor.
+  const isUnshared = sql`(${options.fresh === true || expiresAt !== undefined} OR ${pool} IS DISTINCT FROM tasks.pool)`;
   const requestId = param(options.requestId);
   const skipsCancelledBatch = param(options.skipsCancelledBatch ?? false);
   const given = unnest('given', {
@@ -183,12 +203,12 @@ WITH given AS (
 ), created AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
                      priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata,
-                     traceparent, expires_at, proof_hash)
+                     traceparent, expires_at, proof_hash, pool)
   SELECT new_id, owner, content_hash, fresh OR ${isUnshared}, circuit_id, circuit_digest,
          ${inherited('payload')}, ${inherited('group_key')}, ${inherited('trees')},
          coalesce(${priority}, ${termOf('priority')}), ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
          ${options.traceparent}::text, ${expiresAt === undefined ? termOf('expires_at') : sql`${expiresAt}::timestamptz`},
-         coalesce(proof_hash, CASE WHEN ${isUnshared} AND NOT fresh THEN content_hash END)
+         coalesce(proof_hash, CASE WHEN ${isUnshared} AND NOT fresh THEN content_hash END), ${pool}
   FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
   WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}
     -- Wait for a concurrent deletion of the batch, which would otherwise leave the successor behind.
@@ -247,15 +267,17 @@ export class TaskSuccessors {
   ): Promise<ResubmitOutcome | undefined> {
     if (!isUuid(id)) return undefined;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const [row] = await this.#run(findLatest(id, owner));
+      const [row] = await this.#run(findLatest(id, owner, options.pool));
       if (!row) return undefined;
       const latest = taskRowOf(row);
-      const mayJoin = options.expiresAt === undefined && row.is_in_time;
+      const mayJoin = options.expiresAt === undefined && row.is_in_time && row.next_pool === row.pool;
       const [existing] = isUnsuccessful(latest) ? await this.#run(findDuplicate(param(latest.id), mayJoin)) : [row];
       if (existing) {
         const task = taskRowOf(existing);
         if (task.id === id.toLowerCase()) return { task, outcome: 'rejected' };
         if (isCancelling(task)) throw cancellationPending('task');
+        const losesPool = options.pool !== undefined && task.pool !== row.next_pool && task.status !== 'completed';
+        if (losesPool) throw otherPool(task.id);
         const { keyId, priority = latest.priority } = options;
         await changeTerms(this.#database, {
           id: task.id,
@@ -270,6 +292,7 @@ export class TaskSuccessors {
         return { task, outcome: 'duplicate' };
       }
       if (options.expiresAt === undefined && !row.is_in_time) throw deadlinePassed();
+      if (!row.has_pool) throw poolLost();
       if (options.expiresAt && row.link !== null) throw chainHasNoDeadline();
       const [batch] = row.batch_id ? await this.#run(isBatchFull(param(row.batch_id))) : [];
       if (batch?.is_full) {
@@ -348,12 +371,13 @@ export class TaskSuccessors {
     const circuitErrors = new Map<string, ZkraftError | undefined>();
     const erased = inputErased();
     const expired = deadlinePassed();
+    const unpooled = poolLost();
     const decided: RequeueOutcome[] = [];
     const eligible: CandidateColumns[] = [];
     for (const row of rows) {
       const digest = row.circuit_digest;
       if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
-      const unprovable = row.has_input ? circuitErrors.get(digest) : erased;
+      const unprovable = row.has_input ? (row.has_pool ? circuitErrors.get(digest) : unpooled) : erased;
       const obstacle = row.is_in_time ? unprovable : expired;
       const outcome = row.is_replaced ? 'duplicate' : obstacle;
       if (outcome || options.isDryRun) decided.push({ id: row.id, owner: row.owner, outcome: outcome ?? 'created' });
@@ -430,6 +454,18 @@ const deadlinePassed = (): ZkraftError =>
   new ZkraftError('deadline_required', "the task's deadline has passed, so a new task cannot keep it", {
     field: 'expires_at',
     remedy: ERROR_TABLE.deadline_required.remedy,
+  });
+
+const poolLost = (): ZkraftError =>
+  poolNotFound(
+    "the new task's pool",
+    "as the task's owner, resubmit it with another pool or none (zkraft tasks resubmit --pool or --no-pool), and check the pool of its circuit",
+  );
+
+const otherPool = (successorId: string): ZkraftError =>
+  new ZkraftError('invalid_request', `the task was already resubmitted as ${successorId}, with another pool`, {
+    field: 'pool',
+    remedy: 'cancel that task first, or omit the pool',
   });
 
 const inputLost = (code: 'task_input_erased' | 'data_corrupt', problem: string): ZkraftError =>

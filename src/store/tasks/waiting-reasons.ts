@@ -5,19 +5,20 @@
 import { formatBytes, shellFlag } from '../../common/index.ts';
 import { type CircuitManifest, estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
 import { CLAIMED_FAULTS, type Fault, failureRuleOf, type TaskPayload } from '../../tasks/index.ts';
+import { hasDedicatedWorkers } from '../admin/owners.ts';
 import { joinSql, raw, type Sql, sql } from '../sql.ts';
-
-/** Returns an SQL condition: `owner` has dedicated workers. */
-export const hasDedicatedWorkers = (owner = sql`tasks.owner`): Sql =>
-  sql`((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
 
 const hasFailureOf = (fault: Fault): Sql => sql`failures @> '{"recent": [{"fault": "${raw(fault)}"}]}'`;
 
 /** An SQL condition: a worker has reported a fault that another must confirm. It is null for a first attempt. */
 export const HAS_REPORTED_FAULT = sql`(${joinSql(CLAIMED_FAULTS.map(hasFailureOf), ' OR ')})`;
 
-/** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
-export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
+/**
+ * Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`, for
+ * the tasks that name `pool` or none.
+ */
+export const capacityKey = (kind: string, owner?: string, pool?: string): string =>
+  `${kind}${owner === undefined ? '' : `/${owner}`}${pool === undefined ? '' : `@${pool}`}`;
 
 /**
  * An SQL condition: a leader has confirmed its majority in the last 6 s. It does so once a second, and an election with
@@ -31,12 +32,12 @@ const IS_LEADER_FULL = sql`EXISTS (SELECT FROM service_reports
 
 /**
  * Returns the SQL for the `waiting` column, which `waitOf` reads. The query must read a relation named `tasks`
- * with `owner`, `circuit_digest`, `error_code`, `error_message`, `failures` and `not_before`. The column is null unless
+ * with `owner`, `pool`, `circuit_digest`, `error_code`, `error_message`, `failures` and `not_before`. The column is null unless
  * the SQL condition `isPending` is true.
  */
 export const waitingColumn = (isPending: Sql): Sql => sql`CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
-                           'owner', tasks.owner, 'dedicated', ${hasDedicatedWorkers()},
+                           'owner', tasks.owner, 'pool', tasks.pool, 'dedicated', ${hasDedicatedWorkers()},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
                            'lastError', error_code, 'lastMessage', error_message,
                            'isDelayed', not_before > now(), 'hasFault', ${HAS_REPORTED_FAULT},
@@ -50,6 +51,7 @@ interface Waiting {
   manifest: CircuitManifest | null;
   capacity: Record<string, number> | null;
   owner: string;
+  pool: string | null;
   dedicated: boolean;
   lastError: string | null;
   lastMessage: string | null;
@@ -99,8 +101,11 @@ function obstacleOf(waiting: Waiting, kind: string): string | undefined {
     return `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`;
   if (capacity === null || !waiting.hasLeader)
     return 'no coordinator is scheduling tasks; check the coordinators with zkraft status';
-  const pools = dedicated ? [owner] : [owner, undefined];
-  const offeredBytes = Math.max(...pools.map((pool) => capacity[capacityKey(kind, pool)] ?? -1));
+  const pool = waiting.pool ?? undefined;
+  const audiences = dedicated ? [owner] : [owner, undefined];
+  const offeredBytes = Math.max(...audiences.map((audience) => capacity[capacityKey(kind, audience, pool)] ?? -1));
+  if (offeredBytes < 0 && pool !== undefined)
+    return `the task waits for the pool ${pool}, which has no worker available for it; start one, or cancel the task and resubmit it with another pool`;
   if (offeredBytes < 0 && dedicated)
     return `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite ${shellFlag('owners', owner)}`;
   if (offeredBytes < 0) return 'no worker is available for this kind of task; zkraft status shows the remedy';
@@ -108,8 +113,10 @@ function obstacleOf(waiting: Waiting, kind: string): string | undefined {
   if (keyBytes + proofBytes <= offeredBytes) return undefined;
   const neededMib = Math.ceil((keyBytes + proofBytes) / MIB);
   const offeredMib = Math.floor(offeredBytes / MIB);
-  return `the circuit needs ${neededMib} MiB of memory, but the largest worker offers ${offeredMib} MiB; add a larger worker or raise worker.memory_mb`;
+  return `the circuit needs ${neededMib} MiB of memory, but the largest worker${ofPool(waiting)} offers ${offeredMib} MiB; add a larger worker or raise worker.memory_mb`;
 }
+
+const ofPool = ({ pool }: Waiting): string => (pool === null ? '' : ` of the pool ${pool}`);
 
 const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Preparation): string =>
   downloadedBytes < totalBytes
@@ -117,7 +124,8 @@ const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Preparat
     : `worker ${workerId} is loading the circuit (${formatBytes(totalBytes)})`;
 
 /** Explains the wait of a task that some worker can run. */
-function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Waiting): string {
+function queueReasonOf(waiting: Waiting): string {
+  const { lastError, lastMessage, isDelayed, hasFault } = waiting;
   if (hasFault)
     return `a worker reported a possible fault of the input or the circuit (last error: ${lastError}); the task waits for another worker to confirm it`;
   if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";
@@ -129,5 +137,5 @@ function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Waiting)
   if (isDelayed)
     return `the last attempt failed with ${lastError}; the task is retried after a delay of up to a minute`;
   if (lastError !== null) return `the last attempt failed with ${lastError}; the retry is queued for a suitable worker`;
-  return "the task is queued for a free slot, which goes to each owner in turn and then to the owner's most urgent task";
+  return `the task is queued for a free slot${ofPool(waiting)}, which goes to each owner in turn and then to the owner's most urgent task`;
 }

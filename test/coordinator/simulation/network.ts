@@ -21,7 +21,12 @@ import {
   Reports,
   TaskStreams,
 } from '../../../src/coordinator/service/index.ts';
-import { type CoordinatorState, STATE_VERSION, type StateEvent } from '../../../src/coordinator/state/index.ts';
+import {
+  type CommandBody,
+  type CoordinatorState,
+  STATE_VERSION,
+  type StateEvent,
+} from '../../../src/coordinator/state/index.ts';
 import type { CircuitCost } from '../../../src/prover/artifacts/types.ts';
 import type { StateMachine } from '../../../src/raft/index.ts';
 import { DatabaseClock, type PublishedStatus, type ScheduledVersion, type Symptoms } from '../../../src/store/index.ts';
@@ -233,6 +238,10 @@ export class Network {
     return workers as never;
   }
 
+  propose(command: CommandBody): Promise<unknown> {
+    return this.#shared.replica.propose(command);
+  }
+
   /** Records that a worker has joined, and creates its invitation if necessary. */
   async admit(workerId: string, spec: WorkerSpec): Promise<void> {
     const { replica } = this.#shared;
@@ -245,9 +254,9 @@ export class Network {
   }
 
   /** Submits tasks, each of which has a bad input with a probability of `badPercent`. */
-  submit(owner: string, circuit: ScheduledVersion, count: number, badPercent = 0): SimulatedTask[] {
+  submit(owner: string, circuit: ScheduledVersion, count: number, badPercent = 0, pool?: string): SimulatedTask[] {
     const areBad = Array.from({ length: count }, () => this.random.below(100) < badPercent);
-    return this.store.insert(owner, circuit, areBad);
+    return this.store.insert(owner, circuit, areBad, pool);
   }
 
   /** Waits for a condition, and fails after `limitMs` of virtual time. */
@@ -283,8 +292,9 @@ export class Network {
     return this.store.status ?? assert.fail('no status was published');
   }
 
-  workersWanted(): number | undefined {
-    return this.#leader?.gauges.ofQueue()?.coordinator_workers_wanted[0]?.value;
+  workersWanted(pool = ''): number | undefined {
+    return this.#leader?.gauges.ofQueue()?.coordinator_workers_wanted.find(({ labels }) => labels?.pool === pool)
+      ?.value;
   }
 
   symptoms(): Symptoms {

@@ -26,8 +26,8 @@ export class Owner {
     network.store.terms.set(name, spec);
   }
 
-  submit(count: number): this {
-    this.tasks.push(...this.#network.submit(this.name, this.#circuit, count));
+  submit(count: number, pool?: string): this {
+    this.tasks.push(...this.#network.submit(this.name, this.#circuit, count, 0, pool));
     return this;
   }
 

@@ -2,14 +2,18 @@
 
 import type {
   CancelRequest,
+  LaneKey,
+  Presence,
   PublishedStatus,
   ReadyFilter,
   ReadyKey,
   ReadyTask,
   ScheduledVersion,
   SchedulingStore,
+  StoredPool,
   TaskProjection,
 } from '../../../src/store/index.ts';
+import { laneName } from '../../../src/store/index.ts';
 import { claimsUnprovable } from '../../../src/tasks/index.ts';
 import { FakeWorkerRequests } from '../fake-store.ts';
 import type { VirtualClock } from './clock.ts';
@@ -75,12 +79,12 @@ export class SimulatedStore implements SchedulingStore {
     report: async () => {},
   };
   readonly #clock: VirtualClock;
-  /** Each owner's pending tasks whose retry delay is over, in queue order. */
+  /** Each lane's pending tasks whose retry delay is over, in queue order. */
   readonly #ready = new Map<string, ReadyTask[]>();
   /** The IDs of the tasks that count for `backlogMs`. */
   readonly #waiting = new Set<string>();
   readonly #cancelling = new Map<string, CancelRequest>();
-  readonly #listeners = new Set<(owners: ReadonlySet<string>) => void>();
+  readonly #listeners = new Set<(lanes: readonly LaneKey[]) => void>();
   #cursor = 0;
   #backlogMs = 0;
   #countedMs = 0;
@@ -108,14 +112,15 @@ export class SimulatedStore implements SchedulingStore {
   }
 
   /** Inserts a task for each element of `areBad`. */
-  insert(owner: string, circuit: ScheduledVersion, areBad: readonly boolean[]): SimulatedTask[] {
+  insert(owner: string, circuit: ScheduledVersion, areBad: readonly boolean[], pool?: string): SimulatedTask[] {
     this.#clock.after(QUERY_MS, () => {
-      for (const listener of this.#listeners) listener(new Set([owner]));
+      for (const listener of this.#listeners) listener([{ owner, pool }]);
     });
     return areBad.map((isBad) => {
       const row = {
         id: `00000000-0000-0000-0000-${String(this.tasks.size + 1).padStart(12, '0')}`,
         owner,
+        pool,
         circuitId: circuit.circuitId,
         circuitDigest: circuit.digest,
         payload: circuit.owner === undefined ? BUILT_IN : REGISTERED,
@@ -149,8 +154,10 @@ export class SimulatedStore implements SchedulingStore {
     await this.ping();
     this.queries += 1;
     const excluded = new Set(except);
-    return after.flatMap(({ owner, priority, id }) => {
-      const rows = (priority === (this.terms.get(owner)?.priority ?? PRIORITY) && this.#ready.get(owner)) || [];
+    return after.flatMap(({ owner, pool, priority, id }) => {
+      const rows =
+        (priority === (this.terms.get(owner)?.priority ?? PRIORITY) && this.#ready.get(laneName({ owner, pool }))) ||
+        [];
       const page: ReadyTask[] = [];
       for (let i = positionAfter(rows, id); i < rows.length && page.length < limit; i++) {
         const row = rows[i] as ReadyTask;
@@ -162,23 +169,25 @@ export class SimulatedStore implements SchedulingStore {
   }
 
   async countPending() {
-    return [...this.#ready].flatMap(([owner, rows]) => {
+    return [...this.#ready].flatMap(([, rows]) => {
+      const { owner = '', pool, isDedicated = false } = rows[0] ?? {};
       const counts = new Map<string, number>();
       for (const { circuitDigest } of rows) counts.set(circuitDigest, (counts.get(circuitDigest) ?? 0) + 1);
       return [...counts].map(([circuitDigest, tasks]) => ({
         owner,
+        pool,
         circuitDigest,
         tasks,
-        isDedicated: false,
+        isDedicated,
         ageMs: 0,
       }));
     });
   }
 
-  async readyOwners() {
+  async readyLanes() {
     await this.ping();
     const weights = new Map([...this.terms].map(([owner, { weight = 1 }]) => [owner, weight]));
-    return { owners: [...this.#ready].flatMap(([owner, rows]) => (rows.length > 0 ? owner : [])), weights };
+    return { lanes: [...this.#ready.values()].flatMap((rows) => rows.slice(0, 1)), weights };
   }
 
   async project(_cluster: unknown, expectedCursor: number, cursor: number, changes: readonly TaskProjection[]) {
@@ -208,8 +217,8 @@ export class SimulatedStore implements SchedulingStore {
   }
 
   #setReady(row: ReadyTask, isReady: boolean): void {
-    const rows = this.#ready.get(row.owner) ?? [];
-    this.#ready.set(row.owner, rows);
+    const rows = this.#ready.get(laneName(row)) ?? [];
+    this.#ready.set(laneName(row), rows);
     const position = positionAfter(rows, row.id);
     if (isReady === (rows[position - 1] === row)) return;
     if (isReady) rows.splice(position, 0, row);
@@ -232,7 +241,7 @@ export class SimulatedStore implements SchedulingStore {
     this.versions.set(digest, { ...(this.versions.get(digest) as ScheduledVersion), isSuspended: true });
   }
 
-  onInserted(listener: (owners: ReadonlySet<string>) => void) {
+  onInserted(listener: (lanes: readonly LaneKey[]) => void) {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
@@ -248,5 +257,23 @@ export class SimulatedStore implements SchedulingStore {
   readonly preloadRequests = async () => [];
   readonly leasedTasks = async () => [];
   readonly checkEncryptionKey = async () => {};
-  readonly publishCapacity = async () => {};
+  readonly mergeWorkers = async () => {};
+
+  readonly #pools = new Set<string>();
+  readonly pools = {
+    names: async () => [...this.#pools].sort(),
+    remove: async (name: string) => this.#pools.delete(name),
+  };
+
+  async publishCapacity(_clusterId: string, _capacity: unknown, pools: readonly StoredPool[]) {
+    for (const { name } of pools) this.#pools.add(name);
+  }
+
+  /** The connected time of each worker, by ID. */
+  readonly connectedMs = new Map<string, number>();
+
+  async addPresence(_clusterId: string, presences: readonly Presence[]) {
+    for (const { workerId, connectedMs } of presences)
+      this.connectedMs.set(workerId, (this.connectedMs.get(workerId) ?? 0) + connectedMs);
+  }
 }

@@ -4,7 +4,7 @@
  */
 import { EventEmitter } from 'node:events';
 import { Metadata } from '@grpc/grpc-js';
-import { type ErrorCode, fromHex, sha256Hex } from '../../../src/common/index.ts';
+import { type ErrorCode, fromHex, sha256Hex, type WorkerLimits } from '../../../src/common/index.ts';
 import {
   type CoordinatorServiceServer,
   type Lease,
@@ -16,7 +16,6 @@ import {
   WORKER_KEY_HEADER,
   WORKER_PROTOCOL,
 } from '../../../src/common/rpc/index.ts';
-import type { WorkerLimits } from '../../../src/coordinator/state/index.ts';
 import type { ScheduledVersion } from '../../../src/store/index.ts';
 import type { ReportTimes } from '../../../src/worker/link/connection.ts';
 import { LIMITS } from '../../../src/worker/options.ts';

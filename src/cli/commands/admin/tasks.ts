@@ -240,6 +240,7 @@ const taskJson = (task: TaskRow) => ({
   payload: task.payload,
   trees: (task.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })),
   priority: task.priority,
+  pool: task.pool,
   expires_at: task.expires_at?.toISOString() ?? null,
   attempt: task.attempt,
   worker_id: task.worker_id,

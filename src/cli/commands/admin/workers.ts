@@ -34,8 +34,15 @@ const withId = (
 ) => gatewayFlags(yargs).positional('id', argument(describe));
 
 /** Describes the limits of an invitation, or returns an empty string if it has none. */
-const limitsText = (owners: readonly string[] | null, slots: number | null): string =>
-  [owners && `only for ${owners.join(',')}`, slots && `at most ${plural(slots, 'task')} at once`]
+const limitsText = (
+  { owners, pool, pool_only }: Pick<ClusterWorker, 'owners' | 'pool' | 'pool_only'>,
+  slots: number | null,
+): string =>
+  [
+    pool && `pool ${pool}${pool_only ? ' only' : ''}`,
+    owners && `only for ${owners.join(',')}`,
+    slots && `at most ${plural(slots, 'task')} at once`,
+  ]
     .filter(Boolean)
     .join('; ');
 
@@ -61,6 +68,8 @@ const invite = gatewayCommand(
           'Comma-separated owners whose tasks are the only ones that the worker receives [default: all without dedicated workers]',
         ),
       )
+      .option('pool', stringOption('Pool to which the workers belong; tasks and circuits can then name it'))
+      .option('pool-only', { type: 'boolean', describe: 'Give the workers only the tasks of their pool' })
       .option('slots', stringOption('Number of tasks that each worker may hold at once [default: no limit]'))
       .option(
         'addresses',
@@ -75,7 +84,10 @@ const invite = gatewayCommand(
         "Invite a worker for at most 4 of acme's tasks at once",
       )
       .example('$0 admin workers invite --uses 20 --ttl 24h --out join-token', 'Write a token for 20 workers to a file')
-      .example('$0 admin workers invite --ephemeral --uses 100', 'Invite an autoscaled group of up to 100 workers'),
+      .example(
+        '$0 admin workers invite --pool spot --ephemeral --uses 100',
+        'Invite an autoscaled pool of up to 100 workers',
+      ),
   async (argv, { client, terminal }) => {
     const { ttl, out, ephemeral } = argv;
     const requested = argv.addresses?.split(',').map((address) => address.trim());
@@ -86,6 +98,8 @@ const invite = gatewayCommand(
       ttl,
       ephemeral,
       owners,
+      pool: argv.pool,
+      pool_only: argv['pool-only'],
       slots: integerFlag(argv, 'slots'),
       addresses: requested,
     });
@@ -98,7 +112,7 @@ const invite = gatewayCommand(
       await hideFromGit(out);
     }
     const { id, uses_left: uses, expires_at } = invitation;
-    const limits = limitsText(invitation.owners, invitation.slots);
+    const limits = limitsText(invitation, invitation.slots);
     // Other users of the worker's machine could read the token in its arguments.
     const command =
       out === undefined
@@ -127,9 +141,9 @@ const invitations = gatewayCommand(
       i.id,
       i.uses_left,
       i.expires_at ?? 'never',
-      limitsText(i.owners, i.slots),
+      limitsText(i, i.slots),
       [
-        i.pool !== null && `pool ${i.pool}`,
+        i.from_chart && 'from the Helm chart',
         i.ephemeral && `ephemeral, ${plural(i.workers ?? 0, 'worker')} present`,
         i.quarantined && `quarantined as ${invitationName(i.id)}`,
       ]
@@ -213,7 +227,7 @@ const ls = gatewayCommand(
         worker.last_end && `returned, last ${lastEndText(worker)}`,
         worker.recent_deaths && `${plural(worker.recent_deaths, 'death')} in the last hour`,
         noteOf(worker) || (backendNote(worker) ?? ''),
-        limitsText(worker.owners, worker.slots_max),
+        limitsText(worker, worker.slots_max),
         ...describeNotes(worker.notes).map(({ label }) => label),
       ]
         .filter(Boolean)
@@ -295,7 +309,7 @@ function linesOf(worker: WorkerDetails): string[] {
       Liveness: liveness === state || liveness === 'active' || worker.ended_at !== null ? undefined : liveness,
       Identity: worker.identity,
       Expires: worker.certificate_expires_at && `${worker.certificate_expires_at} (certificate)`,
-      Limits: limitsText(worker.owners, worker.slots_max),
+      Limits: limitsText(worker, worker.slots_max),
       Invalid: plural(worker.bad_proofs, 'proof'),
     }),
     ...noteLines(worker.notes),

@@ -27,7 +27,7 @@ import {
 } from '../../../common/index.ts';
 import { parentCommand } from '../../framework/command.ts';
 import { readJson } from '../../framework/inputs.ts';
-import { argument, requiredOption, stringOption, usageError } from '../../framework/options.ts';
+import { argument, poolOf, poolOption, requiredOption, stringOption, usageError } from '../../framework/options.ts';
 import { facts, type Progress, type Terminal, table } from '../../framework/terminal.ts';
 import {
   CIRCOM_OPTIONS,
@@ -508,6 +508,24 @@ const resume = gatewayCommand(
     printVersions(terminal, await client.resumeCircuit(id, { version })),
 );
 
+const set = gatewayCommand(
+  'set <id>',
+  'Choose the pool of workers for your later tasks of a circuit',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('pool', poolOption('Pool of the tasks that name none; --no-pool lets any worker prove them'))
+      .example('$0 circuits set rollup --pool gpu', 'Keep a heavy circuit on the GPU hosts'),
+  async (argv, { client, terminal }) => {
+    const pool = poolOf(argv);
+    if (pool === undefined) throw usageError('give --pool NAME or --no-pool', 'pool');
+    const circuit = await client.setCircuit(argv.id, { pool });
+    const where = pool === null ? 'any worker' : `the pool ${pool}`;
+    terminal.result({ success: true, ...circuit }, [
+      `Your later tasks for ${argv.id} go to ${where}, unless they name a pool.`,
+    ]);
+  },
+);
+
 const rm = gatewayCommand(
   'rm <id>',
   'Remove a registered circuit',
@@ -563,6 +581,7 @@ export const circuits = parentCommand(
     exportFiles,
     vkey,
     verifier,
+    set,
     setKey,
     activate,
     retire,
@@ -700,6 +719,7 @@ function circuitFacts(circuit: Circuit) {
     Time: `witness ${witness}, proof ${proof} on one thread, key load ${load} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
+    Pool: circuit.pool,
   };
 }
 

@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch, TaskTerms } from '../../../client/index.ts';
 import { SUBMISSION_STATUSES } from '../../../common/index.ts';
 import { type ArgsOf, parentCommand } from '../../framework/command.ts';
-import { argument, PAGE_OPTIONS, stringOption, usageError } from '../../framework/options.ts';
+import { argument, PAGE_OPTIONS, poolOf, poolOption, stringOption, usageError } from '../../framework/options.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { metadataText, taskFacts } from '../../shared/network/task-view.ts';
@@ -111,9 +111,15 @@ const set = gatewayCommand(
 const resubmit = gatewayCommand(
   'resubmit <id>',
   'Submit a failed or cancelled task again, as a new task',
-  (yargs) => termsFlags(yargs).example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
+  (yargs) =>
+    termsFlags(yargs)
+      .option('pool', poolOption("Another pool; --no-pool leaves only the circuit's, if any"))
+      .example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
   async (argv, { client, terminal }) => {
-    const result = await client.resubmitTask(await client.resolveTaskId(argv.id), termsOf(argv));
+    const result = await client.resubmitTask(await client.resolveTaskId(argv.id), {
+      ...termsOf(argv),
+      pool: poolOf(argv),
+    });
     const hasDeadlineFlag = argv['expires-in'] !== undefined || argv.deadline === false;
     const kept = hasDeadlineFlag ? `; to change its deadline, use zkraft tasks set ${result.task_id}` : '';
     const note = result.created ? '' : ` (already resubmitted${kept})`;

@@ -9,7 +9,18 @@ import { CHAIN_OUTPUT, ProofCollector } from '../../shared/proofs/proof-collecto
 import { optionalTreeArgument } from './flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain } from './local-chains.ts';
 
-const STORED_CHAIN_FLAGS = ['from', 'to', 'tag', 'task', 'circuit-version', 'priority', 'metadata', 'wait', 'timeout'];
+const STORED_CHAIN_FLAGS = [
+  'from',
+  'to',
+  'tag',
+  'task',
+  'circuit-version',
+  'priority',
+  'pool',
+  'metadata',
+  'wait',
+  'timeout',
+];
 
 export const prove = defineCommand(
   'prove [tree]',
@@ -21,10 +32,11 @@ export const prove = defineCommand(
       .option('tag', { ...stringOption('End the chain at the version that has this tag'), conflicts: 'to' })
       .option('task', {
         ...stringOption('Resume this chain instead, and resubmit its failed and cancelled links'),
-        conflicts: ['from', 'to', 'tag', 'circuit-version', 'priority', 'metadata'],
+        conflicts: ['from', 'to', 'tag', 'circuit-version', 'priority', 'pool', 'metadata'],
       })
       .option('circuit-version', stringOption('Digest of a circuit version to use for the links of its type'))
       .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
+      .option('pool', stringOption("Pool whose workers alone may prove it [default: its circuits', if any]"))
       .option('metadata', METADATA_OPTION)
       .option('wait', { type: 'boolean', describe: 'Wait for the proofs (default); --no-wait exits after submitting' })
       .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
@@ -35,6 +47,7 @@ export const prove = defineCommand(
       .hide('config')
       .hide('circuit-version')
       .hide('priority')
+      .hide('pool')
       .hide('metadata')
       .hide('wait')
       .hide('timeout')
@@ -71,6 +84,7 @@ export const prove = defineCommand(
         from_version: from ?? Math.max(0, toVersion - 1),
         to_version: toVersion,
         priority,
+        pool: argv.pool,
         metadata: metadataOf(argv.metadata),
         circuit_version: circuitVersion,
       };

@@ -4,6 +4,7 @@ import type {
   ClusterWorker,
   GatewayHealth,
   Identity,
+  Pool,
   Problem,
   Statistics,
   Usage,
@@ -145,8 +146,20 @@ const dayLines = ({ days }: Usage): string[] =>
     ]),
   );
 
+export const poolLines = (pools: readonly Pool[]): string[] =>
+  table(
+    ['POOL', 'WORKERS', 'SLOTS', 'PENDING', 'WANTED'],
+    pools.map(({ name, workers, used, slots, pending, workers_wanted }) => [
+      name,
+      workers,
+      `${used}/${slots}`,
+      pending,
+      workers_wanted,
+    ]),
+  );
+
 function clusterLines(cluster: ClusterStatus): string[] {
-  const { members, failures_tolerated: tolerated } = cluster;
+  const { members, pools = [], failures_tolerated: tolerated } = cluster;
   const { workers, count } = presentWorkers(cluster);
   const shown = workers.slice(0, WORKERS_SHOWN_MAX);
   return [
@@ -163,6 +176,7 @@ function clusterLines(cluster: ClusterStatus): string[] {
     ),
     `Coordinators that can still be lost: ${tolerated}.`,
     '',
+    ...(pools.length > 0 ? [...poolLines(pools), ''] : []),
     ...table(
       ['WORKER', 'STATE', 'SLOTS', 'LAST MINUTE', 'PER PROOF'],
       shown.map((worker) => [

@@ -35,6 +35,7 @@ export function taskFacts(task: TaskView) {
     Tree: (task.tree_id ? [task] : task.trees)?.map((tree) => `${tree.tree_id}, version ${tree.version}`).join('; '),
     Metadata: metadataText(task),
     Priority: task.priority || undefined,
+    Pool: task.pool,
     Submitted: task.created_at,
     Deadline: task.expires_at,
     Request: task.submission_request_id,

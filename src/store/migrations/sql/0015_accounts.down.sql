@@ -1,0 +1,1 @@
+DROP TABLE worker_usage, circuit_usage;
