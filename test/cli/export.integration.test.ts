@@ -109,6 +109,13 @@ test('the costs in the CSV add up to the usage, with failed, cancelled and repla
   assert.match((await cli(`tasks export ${successor}`)).stderr, /not a batch/);
 });
 
+test('both formats name the worker of a task', async () => {
+  const { task_id: taskId } = await client.submitMerkleTask({ leaves: LEAVES, depth: DEPTH, leaf_index: 2 });
+  await project(completed, taskId, { workerId: 'gpu-1' });
+  assert.equal(linesOf(succeeded(await cli('tasks export')).stdout)[0]?.worker_id, 'gpu-1');
+  assert.equal(rowsOf(succeeded(await cli('tasks export --format csv')).stdout)[0]?.worker_id, 'gpu-1');
+});
+
 test('an export that fails after its first page leaves no file', async (t) => {
   await addFinishedTasks(pg, { to: 1_200 }, proved);
   const list = store.tasks.list.bind(store.tasks);
@@ -236,7 +243,7 @@ test('the CSV keeps every digit, runs no formula, and has the columns of its las
       expected,
     );
   }
-  assert.deepEqual(Object.entries(last).slice(-4), [
+  assert.deepEqual(Object.entries(last).slice(-5, -1), [
     ['signal.small', '999999999999999'],
     ['signal.out[0]', '0x38d7ea4c68000'],
     ['metadata.-1', 'x'],
@@ -254,6 +261,18 @@ test('text that a spreadsheet takes for a date, time, amount, truth value or err
   assert.deepEqual(
     rows.map((row) => row['metadata.value']),
     [...kept, ...marked.map((value) => `'${value}`)],
+  );
+});
+
+test("the worker's column moves no signal or metadata column, and holds text", async () => {
+  const rows = await csvRows([
+    { worker_id: '1e5', named_public_signals: { out: '1' }, metadata: { worker_id: 'mine' } },
+    { status: 'cancelled' },
+  ]);
+  assert.deepEqual(Object.keys(rows[0] ?? {}).slice(-4), ['total_ms', 'signal.out', 'metadata.worker_id', 'worker_id']);
+  assert.deepEqual(
+    rows.map((row) => row.worker_id),
+    ["'1e5", ''],
   );
 });
 

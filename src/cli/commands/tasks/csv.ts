@@ -68,7 +68,7 @@ function textCell(text: string): string {
 }
 
 function rowOf(task: ListedTask, fields: readonly Field[]): Row {
-  const named: Row[1] = {};
+  const named: Row[1] = { worker_id: textCell(task.worker_id ?? '') };
   for (const [name, value] of Object.entries(task.named_public_signals ?? {}))
     named[`signal.${name}`] = signalCell(value);
   for (const [key, value] of Object.entries(task.metadata ?? {})) named[`metadata.${key}`] = textCell(value);
@@ -91,7 +91,7 @@ export async function* csvOf(
 ): AsyncGenerator<string> {
   const { stringify } = await import('csv-stringify/sync');
   const fields = FIELDS.filter(([name]) => !omitted.includes(name));
-  const found = new Set<string>();
+  const found = new Set(['worker_id']);
   async function* savedRows(): AsyncGenerator<string> {
     for await (const tasks of groups) {
       const rows = tasks.map((task) => rowOf(task, fields));
@@ -119,7 +119,9 @@ export async function* csvOf(
   await writeFile(saved, savedRows()).catch(failed);
 
   const signals = [...found].filter((name) => name.startsWith('signal.'));
-  const columns = [...signals, ...[...found].filter((name) => name.startsWith('metadata.')).sort()];
+  const metadata = [...found].filter((name) => name.startsWith('metadata.')).sort();
+  // Programs can read signals and metadata by position, so a column that was added later follows them.
+  const columns = [...signals, ...metadata, 'worker_id'];
   // Without a byte order mark, Excel reads the file in the system's code page.
   yield stringify([[...fields.map(([name]) => name), ...columns]], { ...CSV_OPTIONS, bom: true });
   const text = saved.createReadStream({ start: 0, encoding: 'utf8' });
