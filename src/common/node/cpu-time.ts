@@ -10,3 +10,17 @@ export function threadCpuMs(): number {
   const ns = Number.parseInt(tryReadFile('/proc/thread-self/schedstat') ?? '', 10);
   return Number.isFinite(ns) ? ns / 1e6 : performance.now();
 }
+
+/**
+ * Starts a stopwatch of this thread's CPU time, and returns the function that reads it in milliseconds. Where
+ * `threadCpuMs` falls back to wall-clock time, the CPU time of the whole process bounds the result.
+ */
+export function startCpuStopwatch(): () => number {
+  // Read the process's time first. On Linux, that updates the thread's, which otherwise advances only at scheduler ticks.
+  const processBefore = process.cpuUsage();
+  const threadBeforeMs = threadCpuMs();
+  return () => {
+    const { user, system } = process.cpuUsage(processBefore);
+    return Math.min((user + system) / 1_000, threadCpuMs() - threadBeforeMs);
+  };
+}

@@ -22,7 +22,7 @@ export interface ManifestFile {
   readonly bytes: number;
 }
 
-/** The resources that a circuit needs. Times apply to one thread. */
+/** The resources that a circuit needs. Times are the CPU time of one thread. */
 export interface CircuitCost {
   /** True if the values come from a sample proof, and false if they are estimates. */
   readonly measured: boolean;

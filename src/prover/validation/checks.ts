@@ -4,11 +4,11 @@
  */
 import { createHash } from 'node:crypto';
 import { type ErrorCode, witnessLimitText, ZkraftError } from '../../common/core/index.ts';
-import { availableMemoryBytes, sha256Hex } from '../../common/node/index.ts';
+import { availableMemoryBytes, sha256Hex, startCpuStopwatch } from '../../common/node/index.ts';
 import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
-import { readWitness } from '../backends/proof-steps.ts';
+import { type OnStage, readWitness } from '../backends/proof-steps.ts';
 import { Scheduler } from '../backends/scheduler.ts';
 import { TABLE_BYTES_MAX, WasmBackend } from '../backends/wasm/backend.ts';
 import { startThreads } from '../create-prover.ts';
@@ -40,7 +40,7 @@ import { countContributions, describeSetup, uncontributed } from './key-origin.t
 import { type CircuitNeeds, circuitNeeds, proofBytesOf, requireValidationMemory } from './needs.ts';
 import type { PrecheckRequest, ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
 
-/** Duration below which the sample proof is timed again, because the first run includes WebAssembly compilation. */
+/** CPU time below which the sample proof is timed again, because the first run includes WebAssembly compilation. */
 const REPEAT_BELOW_MS = 3_000;
 /** Time limit of `precheckCircuit`, of which each call of the calculator gets half. */
 const PRECHECK_TIMEOUT_MS = 10_000;
@@ -258,7 +258,10 @@ function describeFile(path: string, field: string, digest?: string): ManifestFil
   return { digest: hash.digest('hex'), bytes: file.length };
 }
 
-/** Loads the key and runs its full check. Then proves the sample input or witness if there is one. */
+/**
+ * Loads the key and runs its full check. Then proves the sample input or witness if there is one. All of that runs on this
+ * thread, and the cost is the thread's CPU time, so that it does not depend on the machine's load.
+ */
 async function loadAndProve(
   { manifest, key, verificationKey, wasm, witnessLimits, needs, witnessBytes, rewrite }: OpenedCircuit,
   { circuitId, sampleInput, sampleWitness, memoryBytesMax, timeoutMs }: ValidationRequest,
@@ -278,12 +281,12 @@ async function loadAndProve(
   const scheduler = new Scheduler(threads, { queueMax: 1, memoryBytesMax: Number.POSITIVE_INFINITY });
   const backend = new WasmBackend({ selected, circuitsMax: 1, tableBytesMax, isLoadOnly: !sample }, threads, scheduler);
   const { digest } = manifest.files.zkey;
-  const startedAtMs = performance.now();
+  const readLoadMs = startCpuStopwatch();
   const shared = { digest, circuitId, key, verificationKey };
   const onProgress = (_phase: string, fraction: number) => report('key', fraction / 2);
   const loaded = await backend.withKey(shared, { onProgress }, (loading) => loading);
   // A worker loads the key without the full check.
-  const loadMs = Math.ceil(performance.now() - startedAtMs);
+  const loadMs = Math.ceil(readLoadMs());
   await backend.checkKey(shared, { onProgress: (fraction) => report('key', (1 + fraction) / 2) });
   const cost = {
     ...estimateCost(manifest),
@@ -302,18 +305,34 @@ async function loadAndProve(
   report('sample', 0);
   const prover = new PooledProver('wasm', backend, { threads, scheduler });
   const circuit = { digest, circuitId, zkey: key.file, ...(wasm && { wasm }), verificationKey };
-  const prove = (): Promise<ProveResult> =>
+  const prove = (onStage: OnStage): Promise<ProveResult> =>
     sample instanceof Uint8Array
-      ? prover.proveWitness(circuit, sample, { timeoutMs })
-      : prover.prove(circuit, sample, { witnessLimits, timeoutMs, boundSignals: boundInputs(manifest, sample) });
+      ? prover.proveWitness(circuit, sample, { timeoutMs, onStage })
+      : prover.prove(circuit, sample, {
+          witnessLimits,
+          timeoutMs,
+          onStage,
+          boundSignals: boundInputs(manifest, sample),
+        });
   try {
-    const first = await prove();
-    const { timings } = first.timings.witnessMs + first.timings.proveMs < REPEAT_BELOW_MS ? await prove() : first;
-    const proveMs = Math.ceil(timings.proveMs + timings.verifyMs);
-    return { ...cost, measured: true, witnessMs: Math.ceil(timings.witnessMs), proveMs };
+    const first = await measureProof(prove);
+    const times = first.witnessMs + first.proveMs < REPEAT_BELOW_MS ? await measureProof(prove) : first;
+    return { ...cost, measured: true, ...times };
   } catch (error) {
     throw sampleError(error);
   }
+}
+
+/** Returns the CPU time of a proof that runs on this thread. `proveMs` includes the proof's verification. */
+async function measureProof(
+  prove: (onStage: OnStage) => Promise<ProveResult>,
+): Promise<Pick<CircuitCost, 'witnessMs' | 'proveMs'>> {
+  const readMs = startCpuStopwatch();
+  const startsMs = { witness: 0, prove: 0, verify: 0 };
+  await prove((stage) => {
+    startsMs[stage] = readMs();
+  });
+  return { witnessMs: Math.ceil(startsMs.prove - startsMs.witness), proveMs: Math.ceil(readMs() - startsMs.prove) };
 }
 
 /** Returns the sample's public inputs, at the positions that the manifest records. */

@@ -104,6 +104,31 @@ describe('the checks of a circuit', () => {
   });
 });
 
+describe('the measured cost', () => {
+  const LEAP_MS = 10_000;
+
+  async function assertCostIgnoresLeaps(): Promise<void> {
+    const { cost } = await validateHere({ zkey, wasm }, { sampleInput: BENIGN_INPUT });
+    for (const name of ['witnessMs', 'proveMs', 'loadMs'] as const)
+      assert.ok(cost[name] > 0 && cost[name] < LEAP_MS, `${name} is ${cost[name]}`);
+  }
+
+  it('the cost excludes the time in which the validator waits for a CPU', async (t) => {
+    let nowMs = performance.now();
+    t.mock.method(performance, 'now', () => (nowMs += LEAP_MS));
+    await assertCostIgnoresLeaps();
+  });
+
+  it("the cost excludes the CPU time of the process's other threads", async (t) => {
+    let userMs = 0;
+    t.mock.method(process, 'cpuUsage', () => {
+      userMs += LEAP_MS;
+      return { user: 1_000 * userMs, system: 0 };
+    });
+    await assertCostIgnoresLeaps();
+  });
+});
+
 describe('the validation process', () => {
   it('the validation process reports its stages and returns the manifest, the verification key and the measured cost [mutant:calculator-margin-not-reserved]', async () => {
     const stages = new Set<string>();
