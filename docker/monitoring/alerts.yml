@@ -92,7 +92,8 @@ groups:
   - name: zkraft-tasks
     rules:
       - alert: ZkraftNoWorkers
-        expr: (max(coordinator_workers_active) < 1 or max(gateway_problems{level="error", code="no_worker"})) and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0 unless max(coordinator_workers_wanted{pool!=""}) > 0
+        # The next alert covers a pool that may be starting. One whose workers have just died is not.
+        expr: (max(coordinator_workers_active) < 1 or max(gateway_problems{level="error", code="no_worker"})) and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0 unless (max(coordinator_workers_wanted{pool!=""}) > 0 unless max(coordinator_workers_dead) > max(coordinator_workers_dead offset 20m))
         for: 1m
         labels: { severity: page }
         annotations:

@@ -7,23 +7,14 @@ import type { Replica } from './replica.ts';
 import type { SaturationMonitor } from './saturation.ts';
 import {
   type Demand,
+  describePools,
   estimateDemand,
   type Fleet,
   type HeartbeatTable,
   NO_POOL,
-  type Pool,
   type PresentWorker,
-  UNKNOWN_SIZE,
 } from './scheduler/index.ts';
-import {
-  assignmentsOf,
-  isObsolete,
-  loadOf,
-  offersByPool,
-  recentDeaths,
-  recentlyDead,
-  slotsUsed,
-} from './state/index.ts';
+import { assignmentsOf, invitationOf, loadOf, recentDeaths, recentlyDead, slotsUsed } from './state/index.ts';
 
 export interface GaugesOptions {
   readonly replica: Replica;
@@ -103,30 +94,9 @@ export class Gauges {
 
   #demand(count: QueueCount): Demand {
     const isSaturated = this.#options.saturation.stage !== undefined;
-    return estimateDemand(count.work, this.#pools(count), this.#scalableWorkers(), isSaturated);
-  }
-
-  /** Lists the pools. One with an ephemeral invitation is autoscaled, and the newest such invitation describes it. */
-  #pools(count: QueueCount): Pool[] {
     const { replica, clock } = this.#options;
-    const offers = offersByPool(replica.state, clock.wallNow());
-    const pools = new Map<string, Pool>();
-    for (const name of count.pools.keys()) {
-      // A pool without invitations and workers still shows the demand of the tasks that name it.
-      pools.set(name, {
-        name,
-        ...UNKNOWN_SIZE,
-        workersMax: 0,
-        offers: offers.get(name) ?? [{ pool: name, isPoolOnly: true }],
-      });
-    }
-    for (const invitation of replica.state.invitations.values()) {
-      const { ephemeral, limits = {}, pool: fromChart } = invitation;
-      const { pool: name = fromChart?.name ?? NO_POOL, owners } = limits;
-      if (ephemeral === undefined || isObsolete(invitation, clock.wallNow()) || (name === NO_POOL && owners)) continue;
-      pools.set(name, { name, ...UNKNOWN_SIZE, workersMax: ephemeral.places, ...fromChart, offers: [limits] });
-    }
-    return [...pools.values()];
+    const pools = describePools(replica.state, [...count.pools.keys()], clock.wallNow());
+    return estimateDemand(count.work, pools, this.#scalableWorkers(), isSaturated);
   }
 
   /** Lists the workers that an autoscaler counts. */
@@ -135,7 +105,9 @@ export class Gauges {
     const { state } = replica;
     const eligible = new Set(fleet.eligible().map(({ id }) => id));
     const workers: PresentWorker[] = [];
-    for (const { id, slots, memoryBytes, owners, pool = NO_POOL, draining } of state.workers.values()) {
+    for (const { id, slots, memoryBytes, owners, pool: joined, draining } of state.workers.values()) {
+      // The Helm chart's workers join their pools only once every coordinator is upgraded.
+      const pool = joined ?? invitationOf(state, id)?.pool?.name ?? NO_POOL;
       const isEligible = eligible.has(id);
       // Outside the pools, an autoscaler adds shared workers, which cannot replace a worker that is limited to owners.
       const isScalable = pool !== NO_POOL || (owners === undefined && isEligible);

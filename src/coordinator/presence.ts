@@ -39,21 +39,21 @@ export class PresenceMeter {
     const nowMs = now();
     const connectedMs = nowMs - this.#sampledMs;
     this.#sampledMs = nowMs;
-    let connected = 0;
+    const connected = new Set<string>();
     for (const { id: workerId, pool } of replica.state.workers.values()) {
       if (!streams.isOpen(workerId) || heartbeats.liveness(workerId, nowMs) !== 'active') continue;
       this.#add({ workerId, pool, connectedMs });
-      connected += 1;
+      connected.add(workerId);
     }
-    const hasWorkerLeft = this.#unwritten.size > connected;
-    if (hasWorkerLeft || nowMs - this.#writtenMs >= WRITE_MS) void this.write();
+    if (nowMs - this.#writtenMs >= WRITE_MS) void this.write();
+    else if (this.#unwritten.size > connected.size) void this.write(connected);
   }
 
-  /** Stores the measured time, unless a write is in progress. Never rejects. */
-  write(): Promise<void> {
+  /** Stores the measured time of all workers but those in `except`, unless a write is in progress. Never rejects. */
+  write(except: ReadonlySet<string> = new Set()): Promise<void> {
     const { ownsDatabase, logger } = this.#options;
     if (this.#unwritten.size === 0 || !ownsDatabase()) return Promise.resolve();
-    this.#writing ??= this.#write()
+    this.#writing ??= this.#write(except)
       .catch((err) => logger.debug({ err }, "could not store the workers' accounts; will retry"))
       .finally(() => {
         this.#writing = undefined;
@@ -61,18 +61,18 @@ export class PresenceMeter {
     return this.#writing;
   }
 
-  async #write(): Promise<void> {
+  async #write(except: ReadonlySet<string>): Promise<void> {
     const { replica, store, now } = this.#options;
-    const presences = [...this.#unwritten.values()];
-    this.#unwritten = new Map();
-    this.#writtenMs = now();
+    const presences = [...this.#unwritten.values()].filter(({ workerId }) => !except.has(workerId));
+    this.#unwritten = new Map([...this.#unwritten].filter(([, { workerId }]) => except.has(workerId)));
+    if (except.size === 0) this.#writtenMs = now();
     try {
       await store.addPresence(replica.status().clusterId, presences);
     } catch (error) {
       for (const presence of presences) this.#add(presence);
       throw error;
     }
-    await store.mergeWorkers([...replica.state.workers.keys()]);
+    if (except.size === 0) await store.mergeWorkers([...replica.state.workers.keys()]);
   }
 
   #add({ workerId, pool, connectedMs }: Presence): void {

@@ -57,6 +57,13 @@ describe('a network with API keys', () => {
     }
   });
 
+  it("an owner clears a circuit's pool, and the operator reads the accounts and the pools", async () => {
+    assert.match((await user.run('circuits set merkle-4 --pool gpu')).stderr, /\[pool_not_found\]/);
+    succeeded(await user.execute('circuits set merkle-4 --no-pool'));
+    assert.match((await operator.run('admin pools rm gpu')).stderr, /\[pool_not_found\]/);
+    assert.match((await operator.run('admin usage --by circuit')).stdout, /merkle-4 +1 +0 /);
+  });
+
   it('after a login with a key that is not an administrator, the admin commands are refused', async () => {
     for (const line of ['keys ls', 'keys create --name x', 'owners ls', 'workers ls', 'workers invite']) {
       assert.match((await user.run(`admin ${line}`)).stderr, /\[forbidden\]/, line);

@@ -387,6 +387,15 @@ test('an aborted job cancels the batches whose results are unread, and submits n
   assert.equal(gateway.batches.length, 3);
 });
 
+test('a job that continues in another pool sends its remaining rows there, and has one result for each row', async (t) => {
+  const { gateway, run, crashAt, signals } = await setUp(t);
+  await crashAt(5);
+  const earlier = gateway.batches.length;
+  await run({}, { pool: 'gpu' });
+  assert.equal(gateway.batches.slice(earlier).flatMap(({ items }) => items).length, 17);
+  assert.deepEqual(signals(), signalsOf(20));
+});
+
 test('an aborted job also cancels the later batches of a killed run, without sending their rows', async (t) => {
   const { gateway, run } = await setUp(t);
   const [options, request] = [{ batchRows: 1, batchesMax: 64 }, { items: itemsOf(80) }];

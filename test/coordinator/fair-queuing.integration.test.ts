@@ -76,18 +76,30 @@ describe('fair queuing', () => {
     queue.serve(busy);
     queue.endPass();
     assert.equal(busy.tag - stuck.tag, CREDIT_MS_MAX);
+    queue.serve(busy);
+    assert.equal(queue.activate({ owner: 'new' }).account.tag, busy.tag, 'a new owner does not inherit the credit');
+  });
+
+  test('a lane that has lost its tasks leaves the backlog without a scan, unless it got more during the query', () => {
+    const queue = new FairQueue();
+    queue.activate({ owner: 'a', pool: 'emptied' });
+    const readAt = queue.sequence;
+    queue.activate({ owner: 'b', pool: 'new' });
+    queue.reload([{ owner: 'c', pool: 'listed' }], new Map(), readAt);
+    assert.deepEqual([queue.waitingPools, queue.isBacklogged('a')], [['new', 'listed'], false]);
   });
 
   test('an owner that is set aside keeps its turn after a large estimate was refunded', () => {
     const queue = new FairQueue();
     const busy = queue.activate({ owner: 'busy' }).account;
-    queue.chargeTasks(busy, [{ id: 'cancelled' }], 1_000_000);
+    queue.chargeTasks([busy], [{ id: 'cancelled' }], 1_000_000);
     queue.serve(busy);
     queue.settle('cancelled', 0);
     const waiting = queue.activate({ owner: 'waiting' }).account;
     queue.setAside(waiting);
     queue.charge(busy, 2_000);
     queue.endPass();
+    queue.beginPass();
     assert.equal(queue.next(1)[0]?.owner, 'waiting');
   });
 

@@ -168,6 +168,20 @@ test("an owner's many circuits do not evict another owner's version or key [muta
   assert.equal(reads, 21);
 });
 
+test('metrics name the built-in circuits, and only the listed ones of those that owners registered', async () => {
+  const store = new FakeStore(proofs.artifacts);
+  const [version = assert.fail()] = (await store.circuitVersions([proofs.circuitDigest])).values();
+  for (const owner of ['bob', 'eve'])
+    store.versions.set(owner, { ...version, digest: owner, owner, circuitId: 'login' });
+  const catalog = new CircuitCatalog(store, proofs.artifacts.blobs, ['bob/login']);
+  const digests = [proofs.circuitDigest, 'bob', 'eve', 'unknown'];
+  await catalog.refresh(digests);
+  assert.deepEqual(
+    digests.map((digest) => catalog.labelOf(digest)),
+    [version.circuitId, 'bob/login', 'other', 'other'],
+  );
+});
+
 coordinatorTest(
   "one owner's blocked circuits do not displace another's from the list [mutant:blocked-circuits-unshared]",
   async (fixture) => {

@@ -74,6 +74,31 @@ scenario('weights hold in a pool that takes only its own tasks, and its time cos
   assertRatio(aElsewhere, c, 3);
 });
 
+for (const bulkOwner of ['b', 'a']) {
+  scenario(`weights hold in a shared pool while ${bulkOwner} fills the other workers`, async (network) => {
+    await network.join(...times(8, { slots: 2, chunkMax: 1 }), { ...inPool('gpu'), chunkMax: 1 });
+    const [a, c] = [
+      new Owner(network, 'a', { proofMs: SECOND }),
+      new Owner(network, 'c', { proofMs: SECOND, weight: 3 }),
+    ];
+    for (const owner of [a, c]) owner.submit(BACKLOG, 'gpu');
+    await network.clock.sleep(SECOND);
+    new Owner(network, bulkOwner, { proofMs: SECOND }).submit(BACKLOG);
+    await network.clock.sleep(200 * SECOND);
+    assertRatio(c, a, 3);
+  });
+}
+
+scenario("an owner's tasks without a pool keep their place where all workers are in the pool", async (network) => {
+  await network.join(...times(2, inPool('all')));
+  const [first, later] = [new Owner(network, 'a').submit(100), new Owner(network, 'a')];
+  await network.clock.sleep(SECOND);
+  later.submit(BACKLOG, 'all');
+  new Owner(network, 'b').submit(BACKLOG, 'all');
+  await network.finish(first.tasks, 30 * SECOND);
+  assert.ok(later.completed < 10, `${later.completed} later tasks went first`);
+});
+
 scenario('naming a pool gives an owner no larger share of its workers', async (network) => {
   await network.join(...times(2, inPool('x')), ...times(2, inPool('y')));
   const [a, b] = [new Owner(network, 'a'), new Owner(network, 'b')];
@@ -126,6 +151,29 @@ scenario("a dedicated owner's tasks raise the series of its autoscaled pool from
   new Owner(network, 'team', { isDedicated: true, proofMs: MINUTE }).submit(3);
   await network.clock.sleep(5 * SECOND);
   assert.deepEqual([network.workersWanted('team'), network.workersWanted()], [3, 0]);
+});
+
+scenario("a dedicated owner's tasks raise the series of a pool that has lost its invitations", async (network) => {
+  await invite(network, 'team');
+  await network.clock.sleep(SECOND);
+  const { workerRequests: leader } = network.store;
+  for (const { id } of await leader.send('invitations', {})) await leader.send('uninvite', { invitationId: id });
+  await leader.send('revoke', { workerId: 'absent-team' });
+  new Owner(network, 'team', { isDedicated: true, proofMs: MINUTE }).submit(3, 'team');
+  await network.clock.sleep(5 * SECOND);
+  assert.equal(network.workersWanted('team'), 3);
+});
+
+scenario("an operator's invitation for a pool of the Helm chart takes nothing from its series", async (network) => {
+  const created = { kind: 'invitation_created', uses: 9, expiresAtMs: null, isEphemeral: true } as const;
+  const pool = { name: 'p', slots: 2, memoryBytes: 2 ** 40, workersMax: 9 };
+  await network.propose({ ...created, secretHash: sha256Hex('chart'), limits: { pool: 'p' }, pool });
+  const limits = { pool: 'p', owners: ['b'], isPoolOnly: true };
+  await network.propose({ ...created, secretHash: sha256Hex('own'), limits });
+  new Owner(network, 'a', { proofMs: MINUTE }).submit(4, 'p').submit(4);
+  new Owner(network, 'b', { isDedicated: true, proofMs: MINUTE }).submit(2, 'p');
+  await network.clock.sleep(5 * SECOND);
+  assert.deepEqual([network.workersWanted('p'), network.workersWanted()], [5, 0]);
 });
 
 scenario("a worker's connected time is stored when it leaves, and an election loses little of it", async (network) => {

@@ -143,7 +143,7 @@ describe('preemption', () => {
 test('a running task is charged its time so far, and the charge is settled once', () => {
   const queue = new FairQueue();
   const account = queue.activate({ owner: 'eve' }).account;
-  queue.chargeTasks(account, [{ id: 'slow' }, { id: 'lost' }], 100);
+  queue.chargeTasks([account], [{ id: 'slow' }, { id: 'lost' }], 100);
   for (const ms of [50, 4_000, 5_000]) for (const id of ['slow', 'lost']) queue.accrue(id, ms);
   assert.equal(account.tag, 10_000);
   queue.settle('slow', 6_000);

@@ -135,3 +135,19 @@ tests:
         eval_time: 2h
         exp_samples:
           - { labels: '{alertname="ZkraftNoWorkers"}', value: 1 }
+  - name: a task names a pool, which may be starting until workers die
+    interval: 10m
+    input_series:
+      - { series: 'coordinator_workers_active', values: 0x30 }
+      - { series: 'coordinator_workers_dead', values: 1x12 2+1x18 }
+      - { series: 'coordinator_workers_wanted{pool="gpu"}', values: 1x30 }
+      - { series: 'coordinator_database_ready', values: 1x30 }
+      - { series: 'coordinator_queue_depth', values: 5x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ZkraftNoWorkers"})
+        eval_time: 2h
+        exp_samples: []
+      - expr: count(ALERTS{alertname="ZkraftNoWorkers"})
+        eval_time: 4h
+        exp_samples:
+          - { labels: '{}', value: 1 }

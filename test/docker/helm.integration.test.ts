@@ -213,6 +213,19 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.ok(manifests.every(({ kind, metadata }) => kind !== 'ScaledObject' && metadata.name !== 'worker-cpu'));
   });
 
+  it('only a pool with poolOnly asks for such an invitation, so an upgrade replaces no other token', async () => {
+    const manifests = await render(...TRIAL, '--set=pools.gpu.poolOnly=true');
+    const { args = [] } = named(podsOf(manifests), 'invitations').container;
+    const pools: { name: string; poolOnly?: boolean }[] = JSON.parse(String(args.at(-1)));
+    assert.deepEqual(
+      pools.map(({ name, poolOnly }) => [name, poolOnly]),
+      [
+        ['cpu', undefined],
+        ['gpu', true],
+      ],
+    );
+  });
+
   it('a follower gets its flags, its mapping and only its own Secret, and always reaches the gateway', async () => {
     const [pool, group] = ['follower-pool', 'follower-group'].map((name) => named(podsOf(full), name)) as [Pod, Pod];
     assert.match(String(pool.container.args), /^trees,follow,pool,.*--mapping=\S+\/mapping.mjs,--address=0x11$/);

@@ -289,6 +289,8 @@ describe('requests to the leader', () => {
       id: 'id',
       uses_left: 2,
       pool: null,
+      pool_only: false,
+      from_chart: false,
       ephemeral: false,
       workers: null,
       quarantined: false,

@@ -154,7 +154,7 @@ describe('database API keys', () => {
       const valid = await circuits(headers);
       assert.deepEqual([valid.status, valid.json.code], [503, 'database_unavailable']);
       assert.equal((await circuits(bearer('guess'))).status, 401);
-      assert.equal((await circuits(bearer('file-key'))).status, 200);
+      assert.equal((await get(gateway.url, '/api/v1/identity', bearer('file-key'))).status, 200);
       const listed = await get(gateway.url, '/api/v1/tasks/00000000-0000-4000-8000-000000000000', bearer('file-key'));
       assert.deepEqual([listed.status, listed.json.code], [503, 'database_unavailable']);
     } finally {

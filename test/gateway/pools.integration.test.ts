@@ -71,6 +71,10 @@ for (const [kind, selection, size] of [
 
     test('is named as the reason for its wait', async () => {
       const id = await idOf({ pool: 'gpu' });
+      await query(`SET session_replication_role = replica; -- The version needs no files.
+        INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
+        SELECT DISTINCT circuit_digest, '', 'c', '{"circuitId":"c"}'::jsonb, '{"keyBytes":1,"proofBytes":1}'::jsonb FROM tasks
+        ON CONFLICT DO NOTHING`);
       const { scheduling } = fixture.store;
       const { clusterId } = await scheduling.claimCluster('cluster');
       await scheduling.leaderStatus.publishStatus(clusterId, { term: 1, workers: [] } as never);

@@ -362,6 +362,7 @@ const DOCUMENT = {
 const ROUTES = [
   'delete /api/v1/circuits/{id}',
   'delete /api/v1/cluster/invitations/{id}',
+  'delete /api/v1/cluster/pools/{name}',
   'delete /api/v1/keys/{id}',
   'delete /api/v1/registrations/{id}',
   'delete /api/v1/tasks/{id}',
@@ -379,6 +380,7 @@ const ROUTES = [
   'get /api/v1/cluster',
   'get /api/v1/cluster/invitations',
   'get /api/v1/cluster/statistics',
+  'get /api/v1/cluster/usage',
   'get /api/v1/cluster/workers',
   'get /api/v1/cluster/workers/{id}',
   'get /api/v1/events',
@@ -412,6 +414,7 @@ const ROUTES = [
   'get /metrics',
   'get /openapi.json',
   'get /ready',
+  'patch /api/v1/circuits/{id}',
   'patch /api/v1/owners/{name}',
   'patch /api/v1/tasks/{id}',
   'patch /api/v1/trees/{id}',
@@ -498,9 +501,9 @@ describe('the OpenAPI document', () => {
     assert.ok(schemas.size > 30);
   });
 
-  test('the OpenAPI document is below 330 KB, and defines each named schema once', async () => {
+  test('the OpenAPI document is below 345 KB, and defines each named schema once', async () => {
     const text = await (await fetch(`${fixture.gateway.url}/openapi.json`)).text();
-    assert.ok(Buffer.byteLength(text) < 330_000, `${Buffer.byteLength(text)} bytes`);
+    assert.ok(Buffer.byteLength(text) < 345_000, `${Buffer.byteLength(text)} bytes`);
     assert.doesNotMatch(JSON.stringify([served.paths, served.components]), /"title":/);
     assert.doesNotMatch(JSON.stringify(served.paths), /"properties":/);
     const body = (path: string) => served.paths[path].post.responses[202].content['application/json'].schema;

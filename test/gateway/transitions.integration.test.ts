@@ -13,6 +13,7 @@ import { Client as PgClient } from 'pg';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Batch, type BatchResult, type Client, createClient, type NewTree } from '../../src/client/index.ts';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
+import { untilCachesExpire } from '../../src/gateway/circuits/cache.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { encodeManifest } from '../../src/prover/artifacts/index.ts';
 import { builtInCircuit, linkPublicSignals } from '../../src/prover/internal.ts';
@@ -315,6 +316,23 @@ describe('transition chains', () => {
     const { transition_task_id: taskId } = await client.removeMembers(treeId, [{ leaf: 7n }]);
     assert.equal((await client.getTask<Batch>(taskId as string)).counts?.pending, 2);
     assert.equal(await join(treeId), taskId);
+  });
+
+  test('a chain takes the pool of its circuit, and only a removal is accepted after that pool is lost', async (t) => {
+    const treeId = await createTree({ prove_transitions: true });
+    const chainOf = async (change: Promise<{ transition_task_id?: string | null | undefined }>) =>
+      await client.getTask<Batch>((await change).transition_task_id as string);
+    await client.appendLeaves(treeId, [1n]);
+    await sql(`INSERT INTO pools VALUES ('gpu', true, '{}')`);
+    const circuitIds = (await client.circuits()).map(({ circuit_id }) => circuit_id);
+    const setPools = (pool: string | null) => Promise.all(circuitIds.map((id) => client.setCircuit(id, { pool })));
+    await setPools('gpu');
+    t.after(() => setPools(null));
+    assert.equal((await chainOf(client.appendLeaves(treeId, [2n]))).pool, 'gpu');
+    await sql('DELETE FROM pools');
+    await untilCachesExpire();
+    await assert.rejects(client.appendLeaves(treeId, [3n]), { code: 'pool_not_found' });
+    assert.equal((await chainOf(client.removeMembers(treeId, [{ leaf: 1n }]))).pool, 'gpu');
   });
 
   test('a chain skips changes of the cursor, and continues after a rollback but cannot span it', async () => {

@@ -556,7 +556,7 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     id: 'cancelled-time-free',
     description: 'Attempts without a proof add nothing to the usage.',
     edits: [
-      { file: 'src/coordinator/projection/projector.ts', find: 'this.#chargedMs.set(taskId, provingMs);', replace: '' },
+      { file: 'src/coordinator/projection/projector.ts', find: 'this.#charges.set(taskId, charge);', replace: '' },
     ],
   },
   {
@@ -587,7 +587,7 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/scheduler/scheduler.ts',
-        find: '!this.#results.hasRoom(account.owner)',
+        find: '!this.#results.hasRoom(lane.owner)',
         replace: 'false',
       },
     ],

@@ -538,7 +538,7 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/scheduler/scheduler.ts',
-        find: 'this.#reserve(task, row, account, pass);',
+        find: 'this.#reserve(task, row, lane, pass);',
         replace: 'undefined;',
       },
     ],
@@ -546,9 +546,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'owners-unfair',
     description: 'An owner is not charged for its proving time.',
-    edits: [
-      { file: 'src/coordinator/scheduler/fair-queue.ts', find: 'account.tag += ms', replace: 'account.tag += 0' },
-    ],
+    edits: [{ file: 'src/coordinator/scheduler/fair-queue.ts', find: 'payer.tag += ms', replace: 'payer.tag += 0' }],
   },
   {
     id: 'chunk-spans-owners',

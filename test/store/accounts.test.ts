@@ -23,6 +23,22 @@ const project = (...rows: TaskProjection[]) => store.scheduling.project(CLUSTER,
 const totals = async (group: 'worker' | 'pool' | 'circuit') =>
   (await store.accounts.totals(group, ALWAYS)).map(Object.values);
 
+test("two owners' circuits with the same ID have separate accounts", async () => {
+  for (const owner of ['ann', 'bob']) {
+    const circuitDigest = await store.artifacts.blobs.put(Buffer.from(owner));
+    await client.query(
+      `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest) VALUES (decode($1, 'hex'), $2, 'login', $3)`,
+      [circuitDigest, owner, { circuitId: 'login', owner }],
+    );
+    const { id } = (await store.tasks.insert(sampleTask(owner, { owner, circuitId: 'login', circuitDigest }))).task;
+    await project({ ...completed(id, 2), holderId: 'w', provingMs: 1_000 });
+  }
+  assert.deepEqual(await totals('circuit'), [
+    ['ann/login', 1, 0, 1],
+    ['bob/login', 1, 0, 1],
+  ]);
+});
+
 test('each attempt counts once for its worker, pool and circuit, as it does for its owner', async () => {
   const insert = async (seed: string, circuitId: string) =>
     (await store.tasks.insert(sampleTask(seed, { circuitId }))).task.id;

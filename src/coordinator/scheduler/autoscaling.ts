@@ -1,6 +1,6 @@
 /** Estimates how many workers each pool needs. The leader exports the estimates as a metric for autoscalers. */
 import type { WorkerLimits, WorkerPool } from '../../common/index.ts';
-import { mayServe } from '../state/index.ts';
+import { type CoordinatorState, isObsolete, mayServe, offersByPool } from '../state/index.ts';
 import type { CircuitView } from './policy.ts';
 
 /** Time within which the wanted workers would clear the queue. */
@@ -44,12 +44,36 @@ export interface Demand {
 
 /** A pool, or the group `NO_POOL`. Its `workersMax` is 0 unless it is autoscaled. */
 export interface Pool extends WorkerPool {
-  /** The limits that a new worker would have, or the alternatives. */
+  /** The limits that a new worker would have, or the alternatives. A pool without any shows the demand that names it. */
   readonly offers: readonly WorkerLimits[];
 }
 
 /** The size of a pool that the Helm chart has not described. Every task then counts, so that its first worker starts. */
-export const UNKNOWN_SIZE = { slots: 1, memoryBytes: Number.POSITIVE_INFINITY };
+const UNKNOWN_SIZE = { slots: 1, memoryBytes: Number.POSITIVE_INFINITY };
+
+/**
+ * Describes the named pools, and the groups with ephemeral invitations, which are autoscaled. The new workers of such a
+ * group use one of the operator's ephemeral invitations, or the Helm chart's newest, which also gives their size.
+ */
+export function describePools(state: CoordinatorState, names: readonly string[], nowMs: number): Pool[] {
+  const groups = new Map<string, { own: WorkerLimits[]; places: number; chart?: Pool }>();
+  for (const invitation of state.invitations.values()) {
+    const { ephemeral, limits = {}, pool: fromChart } = invitation;
+    const { pool: name = fromChart?.name ?? NO_POOL, owners } = limits;
+    if (ephemeral === undefined || isObsolete(invitation, nowMs) || (name === NO_POOL && owners)) continue;
+    const group = groups.get(name) ?? { own: [], places: 0 };
+    groups.set(name, group);
+    if (fromChart === undefined) {
+      group.own.push(limits);
+      group.places += ephemeral.places;
+    } else group.chart = { ...fromChart, offers: [limits] };
+  }
+  const offers = offersByPool(state, nowMs);
+  return [...new Set([...names, ...groups.keys()])].map((name) => {
+    const { own = offers.get(name) ?? [], places = 0, chart } = groups.get(name) ?? {};
+    return { name, ...UNKNOWN_SIZE, workersMax: places, ...chart, offers: [...own, ...(chart?.offers ?? [])] };
+  });
+}
 
 /**
  * Estimates the workers needed to run the current assignments and to clear the queue within a minute. A proof that takes
@@ -78,9 +102,9 @@ export function estimateDemand(
   let queuedMs = 0;
   for (const work of queue) {
     const { cost, tasks, proofMs } = work;
-    const suitable = ordered.filter(
-      (pool) => pool.offers.some((limits) => mayServe(limits, work)) && proofsAtOnce(pool, cost) >= 1,
-    );
+    const mayRun = ({ name, offers }: Pool): boolean =>
+      offers.length === 0 ? name === work.pool : offers.some((limits) => mayServe(limits, work));
+    const suitable = ordered.filter((pool) => mayRun(pool) && proofsAtOnce(pool, cost) >= 1);
     const autoscaled = suitable.filter(({ workersMax }) => workersMax > 0);
     const fallback = suitable.find(({ name }) => name === NO_POOL) ?? suitable[0];
     const able = autoscaled.length > 0 || fallback === undefined ? autoscaled : [fallback];

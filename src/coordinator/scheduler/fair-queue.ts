@@ -9,7 +9,8 @@
  * credit, and the owner's first task does not wait for another owner's backlog.
  *
  * Owners whose tags advanced on separate workers could not be compared. An owner's own tag is therefore charged only for
- * shared workers, its lane's tag for the workers that take only the tasks of that pool, and nothing for limited workers.
+ * the workers that any task may use, and nothing is charged for workers that are limited to owners. The lanes of a pool
+ * have tags of their own, for their owners' time on that pool's workers.
  */
 import type { LaneKey } from '../../store/index.ts';
 import { Heap } from './heap.ts';
@@ -54,17 +55,31 @@ export interface Lane extends Payer {
   chunkRows: number;
 }
 
-/** Returns an empty order of turns, in which the lowest key goes first. */
-export const newTurns = (): Heap<Account> => new Heap((a, b) => a.since < b.since);
+const newOrder = (): Heap<Account> => new Heap((a, b) => a.since < b.since);
+
+/** An order of turns for some of the slots in one pass. The owner with the lowest key goes first. */
+export interface Turns {
+  readonly order: Heap<Account>;
+  readonly keyOf: (account: Account) => number;
+}
+
+export function newTurns(accounts: readonly Account[], keyOf: Turns['keyOf']): Turns {
+  const order = newOrder();
+  for (const account of accounts) order.set(account, keyOf(account));
+  return { order, keyOf };
+}
 
 export class FairQueue {
   readonly #accounts = new Map<string, Account>();
-  /** The backlogged owners, except those that the current pass has set aside. */
-  readonly #turns = newTurns();
+  /** The backlogged owners, except those that the latest pass has set aside. */
+  readonly #turns = newOrder();
   readonly #setAside = new Set<Account>();
   /** The backlogged lanes of each pool that has any. */
   readonly #poolLanes = new Map<string, Set<Lane>>();
-  readonly #charges = new Map<string, { readonly payer: Payer; readonly estimatedMs: number; chargedMs: number }>();
+  readonly #charges = new Map<
+    string,
+    { readonly payers: readonly Payer[]; readonly estimatedMs: number; chargedMs: number }
+  >();
   #weights: ReadonlyMap<string, number> = new Map();
   /** The highest tag at which an owner has been served, and the same for the lanes of each pool. */
   #virtualMs = 0;
@@ -90,12 +105,14 @@ export class FairQueue {
     return this.#accounts.get(owner)?.lanes.get(pool);
   }
 
-  /** Returns whether a lane's turn comes before that of each rival, on the shared workers or on those of its pool alone. */
-  precedes(key: LaneKey, rivals: readonly Lane[], isPoolOnly = false): boolean {
-    const tagOf = (lane: Lane): number => (isPoolOnly ? lane : lane.account).tag;
+  /** Returns whether a lane's turn comes before that of each rival. */
+  precedes(key: LaneKey, rivals: readonly Lane[]): boolean {
     const lane = this.laneOf(key);
-    const tag = lane === undefined ? this.#servedTag : tagOf(lane);
-    return rivals.every((rival) => tagOf(rival) >= tag);
+    return rivals.every((rival) =>
+      lane?.pool !== undefined && rival.pool === lane.pool
+        ? rival.tag >= lane.tag
+        : rival.account.tag >= (lane?.account.tag ?? this.#servedTag),
+    );
   }
 
   /** The owner whose turn it is. */
@@ -118,11 +135,19 @@ export class FairQueue {
     return [...this.#poolLanes.keys()];
   }
 
-  /** Returns the owners that have a backlogged lane in a pool, after limiting the credit of those lanes. */
-  waitingFor(pool: string): Account[] {
+  /** Returns the turns of the owners that have a backlogged lane in a pool, after limiting the credit of those lanes. */
+  turnsIn(pool: string): Turns {
     const lanes = [...(this.#poolLanes.get(pool) ?? [])];
     for (const lane of lanes) lane.tag = Math.max(lane.tag, this.#virtualMsOf(lane) - CREDIT_MS_MAX);
-    return lanes.map(({ account }) => account);
+    return newTurns(
+      lanes.map(({ account }) => account),
+      (account) => (account.lanes.get(pool) as Lane).tag,
+    );
+  }
+
+  /** A number that is at least the `activation` of every lane so far. */
+  get sequence(): number {
+    return this.#sequence;
   }
 
   /** Records that an owner receives a slot of a limited worker. */
@@ -164,28 +189,33 @@ export class FairQueue {
     this.#turns.delete(account);
   }
 
-  /** Gives a backlogged owner no more turns until `endPass`. */
+  /** Gives a backlogged owner no more turns until `beginPass`. Meanwhile, it does not hold back the tags of new owners. */
   setAside(account: Account): void {
     this.#turns.delete(account);
     this.#setAside.add(account);
   }
 
+  beginPass(): void {
+    for (const account of this.#setAside) this.#turns.set(account, account.tag);
+    this.#setAside.clear();
+  }
+
   endPass(): void {
     const tagMin = this.#servedTag - CREDIT_MS_MAX;
-    for (const account of this.#setAside) {
-      account.tag = Math.max(account.tag, tagMin);
-      this.#turns.set(account, account.tag);
-    }
-    this.#setAside.clear();
+    for (const account of this.#setAside) account.tag = Math.max(account.tag, tagMin);
   }
 
   /**
    * Activates the lanes that have pending tasks, makes all scans start at the head of the queue, and replaces the weights.
-   * An owner without a weight has weight 1. Forgets idle owners that owe nothing.
+   * An owner without a weight has weight 1. Forgets idle owners that owe nothing. `readAt` is the `sequence` from before
+   * the lanes were read. A lane without workers is never scanned, so only this method finds it empty.
    */
-  reload(lanes: readonly LaneKey[], weights: ReadonlyMap<string, number>): void {
+  reload(lanes: readonly LaneKey[], weights: ReadonlyMap<string, number>, readAt: number): void {
     this.#weights = weights;
     for (const lane of lanes) this.activate(lane);
+    for (const account of this.#accounts.values())
+      for (const lane of account.lanes.values())
+        if (lane.isBacklogged && lane.activation <= readAt) this.deactivate(lane);
     const isIdle = !this.hasBacklog;
     const owesNothing = (payer: Payer): boolean =>
       payer.unsettled === 0 && (isIdle || payer.tag <= this.#virtualMsOf(payer));
@@ -222,13 +252,15 @@ export class FairQueue {
   }
 
   /** Charges `estimatedMs` for each task that is being leased. The caller must eventually `settle` each. */
-  chargeTasks(payer: Payer, tasks: readonly { readonly id: string }[], estimatedMs: number): void {
+  chargeTasks(payers: readonly Payer[], tasks: readonly { readonly id: string }[], estimatedMs: number): void {
     for (const { id } of tasks) {
       this.settle(id, undefined);
-      this.#charges.set(id, { payer, estimatedMs, chargedMs: estimatedMs });
+      this.#charges.set(id, { payers, estimatedMs, chargedMs: estimatedMs });
     }
-    payer.unsettled += tasks.length;
-    this.charge(payer, tasks.length * estimatedMs);
+    for (const payer of payers) {
+      payer.unsettled += tasks.length;
+      this.charge(payer, tasks.length * estimatedMs);
+    }
   }
 
   /** Charges a running task for `runningMs` in total, if that exceeds its estimate. */
@@ -236,7 +268,7 @@ export class FairQueue {
     const charged = this.#charges.get(taskId);
     if (charged === undefined) return;
     const ms = Math.max(charged.estimatedMs, runningMs);
-    this.charge(charged.payer, ms - charged.chargedMs);
+    for (const payer of charged.payers) this.charge(payer, ms - charged.chargedMs);
     charged.chargedMs = ms;
   }
 
@@ -245,8 +277,10 @@ export class FairQueue {
     const charged = this.#charges.get(taskId);
     if (charged === undefined) return;
     this.#charges.delete(taskId);
-    charged.payer.unsettled -= 1;
-    this.charge(charged.payer, (measuredMs ?? charged.estimatedMs) - charged.chargedMs);
+    for (const payer of charged.payers) {
+      payer.unsettled -= 1;
+      this.charge(payer, (measuredMs ?? charged.estimatedMs) - charged.chargedMs);
+    }
   }
 }
 

@@ -145,7 +145,7 @@ export class Preemptor {
     );
     if (claims.some(({ owner }) => owner === worker.spareFor)) return false;
     const rivals = claims.filter(({ owner }) => owner !== lane.owner);
-    return worker.owners ? rivals.length === 0 : this.#options.scheduler.fair.precedes(lane, rivals, worker.isPoolOnly);
+    return worker.owners ? rivals.length === 0 : this.#options.scheduler.fair.precedes(lane, rivals);
   }
 
   /** Returns the heads of the lanes for the priorities above their owners' lowest running one. */

@@ -7,9 +7,9 @@
  * cannot keep taking the memory that the skipped task needs. The cost of a pass depends on the number of tasks that it
  * reads, and only logarithmically on the numbers of workers and owners.
  *
- * The free slots of workers that are limited to owners, and lent spare slots, then go to those owners in rotation. Those
- * of workers that are limited to their pool go by the shares of that pool. An owner's tasks are read by lane, and only from
- * the lanes that can use the slots in question, so tasks that wait for their pool cost a pass nothing.
+ * The free slots of workers that are limited to owners, and lent spare slots, then go to those owners in rotation. The
+ * tasks that name a pool go by the shares of that pool. An owner's tasks are read by lane, and only from the lanes that can
+ * use the slots in question, so tasks that wait for their pool cost a pass nothing.
  *
  * One task passes through `inserted`, `runPass`, `#giveOutSlots`, `#takeTurn`, `#considerHead`, `#place` and `#lease`.
  *
@@ -47,7 +47,7 @@ import {
 } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
-import { type Account, FairQueue, type Lane, newTurns, type Payer } from './fair-queue.ts';
+import { type Account, FairQueue, type Lane, newTurns, type Payer, type Turns } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { ReadyReader } from './ready-reader.ts';
@@ -181,6 +181,8 @@ interface Pass {
   readonly plannedMs: Map<Payer, number>;
   /** The lanes of planned chunks, by `laneName`. */
   readonly lanes: Map<string, Lane>;
+  /** The turns within each pool for the slots of its shared workers. */
+  readonly poolTurns: Map<string, Turns>;
   /** Number of chunks leased. */
   leased: number;
 }
@@ -202,10 +204,11 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
     row.batchItem !== undefined && row.failures === undefined && cost.witnessMs + cost.proveMs < QUICK_PROOF_MS,
 });
 
-/** Returns what fair queuing charges for a lane's time on a worker, if anything. */
-function payerOn({ owners, isPoolOnly }: WorkerView, lane: Lane): Payer | undefined {
-  if (owners !== undefined) return undefined;
-  return isPoolOnly ? lane : lane.account;
+/** Returns what fair queuing charges for an owner's time on a worker, whether or not the task names the worker's pool. */
+function payersOn({ owners, pool, isPoolOnly }: WorkerView, { account }: Lane): Payer[] {
+  if (owners !== undefined) return [];
+  const lane = pool === undefined ? undefined : account.lanes.get(pool);
+  return [...(isPoolOnly ? [] : [account]), ...(lane === undefined ? [] : [lane])];
 }
 
 /** Selects the lanes that can use the slots which are being given out. */
@@ -441,8 +444,10 @@ export class Scheduler {
       reserved: new Map(),
       plannedMs: new Map(),
       lanes: new Map(),
+      poolTurns: new Map(),
       leased: 0,
     };
+    this.fair.beginPass();
     try {
       await this.#placeReserved(pass);
       await this.#giveOutSlots(pass);
@@ -462,8 +467,9 @@ export class Scheduler {
   async #reloadLanes(): Promise<void> {
     this.#mustRescan = false;
     try {
+      const readAt = this.fair.sequence;
       const { lanes, weights } = await this.#options.store.readyLanes();
-      this.fair.reload(lanes, weights);
+      this.fair.reload(lanes, weights, readAt);
     } catch (error) {
       this.#mustRescan = true;
       throw error;
@@ -493,13 +499,28 @@ export class Scheduler {
     const { index } = this.#options.fleet;
     const isOpen = ({ account, pool }: Lane): boolean => !account.isDedicated && index.sharedFreeSlots(pool) > 0;
     const nextOwners = (): Account[] => this.fair.next(Math.min(index.sharedFreeSlots(), OWNERS_PER_QUERY_MAX));
+    // The owner's own tag decides whether a pool's tasks get the slot, but the tags in that pool decide whose tasks do.
+    const consider = async (scan: Scan): Promise<void> => {
+      const { pool } = scan.lane;
+      if (pool === undefined) return await this.#considerHead(scan, pass);
+      const turns = pass.poolTurns.get(pool) ?? this.fair.turnsIn(pool);
+      pass.poolTurns.set(pool, turns);
+      // That owner's own order holds too, unless a task without a pool could take another worker out of turn.
+      const areAllInPool = index.sharedFreeSlots(pool) === index.sharedFreeSlots();
+      const hadTurn = await this.#takeNextTurn(
+        turns,
+        (lane) => (areAllInPool || lane.pool === pool) && isOpen(lane),
+        pass,
+      );
+      if (!hadTurn) await this.#considerHead(scan, pass);
+    };
     while (index.sharedFreeSlots() > this.#unusableSlots && this.#mayContinue()) {
       const account = this.fair.first;
       if (account === undefined) {
         this.#unusableSlots = index.sharedFreeSlots();
         return;
       }
-      const mayHaveMore = await this.#takeTurn(account, nextOwners, isOpen, pass);
+      const mayHaveMore = await this.#takeTurn(account, nextOwners, isOpen, pass, consider);
       if (!mayHaveMore) this.fair.setAside(account);
     }
   }
@@ -507,39 +528,40 @@ export class Scheduler {
   /** Gives out the free slots of the workers that are limited to owners, and then of those that are limited to a pool. */
   async #giveOutLimitedSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    const owners = this.fair.backlogged(index.ownersWithFreeSlots());
-    const hasLimitedSlot = (lane: Lane): boolean => index.limitedFreeSlots(lane) > 0;
-    await this.#takeTurns(owners, ({ limitedTurn }) => limitedTurn, hasLimitedSlot, pass);
+    const takeAll = async (turns: Turns, isOpen: LaneFilter): Promise<void> => {
+      while (turns.order.size > 0 && this.#mayContinue()) await this.#takeNextTurn(turns, isOpen, pass);
+    };
+    const rotation = newTurns(this.fair.backlogged(index.ownersWithFreeSlots()), ({ limitedTurn }) => limitedTurn);
+    await takeAll(rotation, (lane) => index.limitedFreeSlots(lane) > 0);
     for (const pool of this.fair.waitingPools) {
       if (index.poolOnlyFreeSlots(pool) === 0) continue;
-      const tagOf = ({ lanes }: Account): number => (lanes.get(pool) as Lane).tag;
       const isOpen = (lane: Lane): boolean =>
         lane.pool === pool && !lane.account.isDedicated && index.poolOnlyFreeSlots(pool) > 0;
-      await this.#takeTurns(this.fair.waitingFor(pool), tagOf, isOpen, pass);
+      await takeAll(this.fair.turnsIn(pool), isOpen);
     }
   }
 
-  /** Gives turns to the owner with the lowest key, until none can use another. */
-  async #takeTurns(
-    accounts: readonly Account[],
-    keyOf: (account: Account) => number,
-    isOpen: LaneFilter,
-    pass: Pass,
-  ): Promise<void> {
-    const turns = newTurns();
-    for (const account of accounts) turns.set(account, keyOf(account));
-    for (let account = turns.first; account !== undefined && this.#mayContinue(); account = turns.first) {
-      const mayHaveMore = await this.#takeTurn(account, () => turns.lowest(OWNERS_PER_QUERY_MAX), isOpen, pass);
-      if (mayHaveMore) turns.set(account, keyOf(account));
-      else turns.delete(account);
-    }
+  /** Gives a turn to the first owner, and removes the owner if it cannot use another. Returns false if none was left. */
+  async #takeNextTurn({ order, keyOf }: Turns, isOpen: LaneFilter, pass: Pass): Promise<boolean> {
+    const account = order.first;
+    if (account === undefined) return false;
+    const mayHaveMore = await this.#takeTurn(account, () => order.lowest(OWNERS_PER_QUERY_MAX), isOpen, pass);
+    if (mayHaveMore) order.set(account, keyOf(account));
+    else order.delete(account);
+    return true;
   }
 
   /**
    * Considers the highest-ranking task of an owner's open lanes, or first reads those lanes together with those of
    * `nextOwners`, which must begin with this owner. Returns false if the owner has nothing more for these slots.
    */
-  async #takeTurn(account: Account, nextOwners: () => Account[], isOpen: LaneFilter, pass: Pass): Promise<boolean> {
+  async #takeTurn(
+    account: Account,
+    nextOwners: () => Account[],
+    isOpen: LaneFilter,
+    pass: Pass,
+    consider = (scan: Scan): Promise<void> => this.#considerHead(scan, pass),
+  ): Promise<boolean> {
     const openLanesOf = ({ lanes }: Account): Lane[] =>
       [...lanes.values()].filter((lane) => lane.isBacklogged && isOpen(lane));
     const scans = openLanesOf(account).map((lane) => pass.scans.get(lane));
@@ -552,7 +574,7 @@ export class Scheduler {
       return true;
     }
     const best = this.#highestOf(scans as Scan[]);
-    if (best !== undefined) await this.#considerHead(best, pass);
+    if (best !== undefined) await consider(best);
     return best !== undefined;
   }
 
@@ -654,10 +676,12 @@ export class Scheduler {
   }
 
   /** Charges for a chunk or a reservation until the plan is leased. */
-  #chargePlanned(payer: Payer, ms: number, pass: Pass): void {
-    if (!pass.plannedMs.has(payer)) this.fair.serve(payer);
-    pass.plannedMs.set(payer, (pass.plannedMs.get(payer) ?? 0) + ms);
-    this.fair.charge(payer, ms);
+  #chargePlanned(payers: readonly Payer[], ms: number, pass: Pass): void {
+    for (const payer of payers) {
+      if (!pass.plannedMs.has(payer)) this.fair.serve(payer);
+      pass.plannedMs.set(payer, (pass.plannedMs.get(payer) ?? 0) + ms);
+      this.fair.charge(payer, ms);
+    }
   }
 
   /** Counts the public signals that the replicated state will hold if all leased tasks complete. */
@@ -756,9 +780,8 @@ export class Scheduler {
       addTasks(worker, task, size);
       worker.freeTaskBytes -= size * taskBytes(row, circuit);
       fleet.update(worker);
-      const payer = payerOn(worker, lane);
-      if (payer === undefined) this.fair.serveLimited(lane.account);
-      else this.#chargePlanned(payer, size * estimatedMs, pass);
+      if (worker.owners !== undefined) this.fair.serveLimited(lane.account);
+      this.#chargePlanned(payersOn(worker, lane), size * estimatedMs, pass);
       this.#lookahead.refill(now());
       return 'planned';
     }
@@ -770,8 +793,7 @@ export class Scheduler {
     const mayReserve = fleet.index.freeSlotsFor(task) > 0 || pass.reserved.has(row.id);
     if (!mayReserve) return 'waiting';
     const reserved = this.#reserve(task, row, lane, pass);
-    const payer = reserved && payerOn(reserved, lane);
-    if (reserved && payer) this.#chargePlanned(payer, chunkSize(reserved, estimatedMs) * estimatedMs, pass);
+    if (reserved) this.#chargePlanned(payersOn(reserved, lane), chunkSize(reserved, estimatedMs) * estimatedMs, pass);
     return 'waiting';
   }
 
@@ -812,7 +834,7 @@ export class Scheduler {
     const mayShare = fleet.index.sharedFreeSlots(row.pool) > 0 || pass.reserved.has(row.id);
     const largest = fleet.index
       .largest(task, size)
-      .filter((worker) => mayShare || payerOn(worker, lane) !== lane.account);
+      .filter((worker) => mayShare || !payersOn(worker, lane).includes(lane.account));
     const workers = policy.candidates(task, [...this.#reservedFor(row, pass), ...largest]);
     const worker = policy.chooseReserved(task, this.reservations.allowed(row.owner, workers));
     if (worker !== undefined) {
@@ -859,8 +881,7 @@ export class Scheduler {
     const [first] = rows;
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
-    const payer = payerOn(worker, pass.lanes.get(laneName(first)) as Lane);
-    if (payer !== undefined) this.fair.chargeTasks(payer, rows, estimatedMs);
+    this.fair.chargeTasks(payersOn(worker, pass.lanes.get(laneName(first)) as Lane), rows, estimatedMs);
     if (first.batchItem !== undefined) this.#bulk.record(first.owner, rows.length, now());
     const fieldsOf = (row: ReadyTask) => ({
       worker_id: worker.id,

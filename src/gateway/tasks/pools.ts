@@ -30,6 +30,10 @@ export class PoolChoices {
   }
 }
 
+/** Returns the pool of the first circuit that has one, even if it is not usable. */
+export const poolOfCircuits = ({ ofCircuits }: OwnerPools, circuitIds: readonly string[]): string | undefined =>
+  circuitIds.map((id) => ofCircuits.get(id)).find((pool) => pool !== undefined);
+
 /** Returns the named pool, or else that of the first circuit that has one. Throws `pool_not_found` if it is not usable. */
 export function choosePool(
   { usable, ofCircuits }: OwnerPools,
@@ -39,8 +43,8 @@ export function choosePool(
   const circuitId = named === undefined ? circuitIds.find((id) => ofCircuits.has(id)) : undefined;
   const pool = circuitId === undefined ? named : ofCircuits.get(circuitId);
   if (pool === undefined || usable.has(pool)) return pool;
-  const others = usable.size === 0 ? '' : `, or name one of ${[...usable].slice(0, LISTED_MAX).join(', ')}`;
+  const others = usable.size === 0 ? '' : `name one of ${[...usable].slice(0, LISTED_MAX).join(', ')}, or `;
   if (circuitId === undefined)
-    throw poolNotFound('the pool', `name no pool${others}; an operator creates a pool with its first invitation`);
-  throw poolNotFound(`the pool of the circuit ${circuitId}`, `run zkraft circuits set ${circuitId} --no-pool${others}`);
+    throw poolNotFound('the pool', `${others}name no pool; an operator creates a pool with its first invitation`);
+  throw poolNotFound(`the pool of the circuit ${circuitId}`, `${others}run zkraft circuits set ${circuitId} --no-pool`);
 }

@@ -31,7 +31,7 @@ import type { RequestAdmission } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { requestKeys } from '../circuits/key-provider.ts';
 import type { GatewayOptions } from '../options.ts';
-import { choosePool, type PoolChoices } from './pools.ts';
+import { choosePool, type PoolChoices, poolOfCircuits } from './pools.ts';
 import {
   type ChainOutline,
   planBatch,
@@ -200,7 +200,8 @@ export class Transitions {
       }
       const { versions, pools, reserveQuota } = await prepared;
       const outline = this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE, versions });
-      const pool = choosePool(pools, outline.content.circuitIds);
+      // Nothing may block a removal, so its chain waits for a pool that is lost.
+      const pool = (isRemoval ? poolOfCircuits : choosePool)(pools, outline.content.circuitIds);
       let exceedsQuota = false;
       try {
         reserveQuota(outline.content.circuitDigests.length);

@@ -19,6 +19,13 @@ CREATE TABLE circuit_pools (
   PRIMARY KEY (owner, circuit_id)
 );
 
+CREATE TRIGGER pools_check_role BEFORE INSERT OR UPDATE OR DELETE ON pools
+FOR EACH STATEMENT EXECUTE FUNCTION zkraft_reject_replica_role();
+ALTER TABLE pools ENABLE REPLICA TRIGGER pools_check_role;
+CREATE TRIGGER circuit_pools_check_role BEFORE INSERT OR UPDATE OR DELETE ON circuit_pools
+FOR EACH STATEMENT EXECUTE FUNCTION zkraft_reject_replica_role();
+ALTER TABLE circuit_pools ENABLE REPLICA TRIGGER circuit_pools_check_role;
+
 ALTER TABLE tasks ADD pool text;
 ALTER TABLE batches ADD pool text;
 -- Empty for the tasks without a pool.

@@ -24,6 +24,13 @@ CREATE TABLE circuit_usage (
   PRIMARY KEY (day, circuit)
 );
 
+CREATE TRIGGER worker_usage_check_role BEFORE INSERT OR UPDATE OR DELETE ON worker_usage
+FOR EACH STATEMENT EXECUTE FUNCTION zkraft_reject_replica_role();
+ALTER TABLE worker_usage ENABLE REPLICA TRIGGER worker_usage_check_role;
+CREATE TRIGGER circuit_usage_check_role BEFORE INSERT OR UPDATE OR DELETE ON circuit_usage
+FOR EACH STATEMENT EXECUTE FUNCTION zkraft_reject_replica_role();
+ALTER TABLE circuit_usage ENABLE REPLICA TRIGGER circuit_usage_check_role;
+
 INSERT INTO circuit_usage (day, circuit, proofs, proving_ms)
 SELECT day, '(earlier)', sum(proofs), sum(proving_ms) FROM owner_usage GROUP BY day HAVING sum(proofs + proving_ms) > 0;
 INSERT INTO worker_usage (day, worker_id, pool, proofs, proving_ms) SELECT day, circuit, circuit, proofs, proving_ms FROM circuit_usage;
