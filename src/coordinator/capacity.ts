@@ -68,7 +68,7 @@ export class CapacityPublisher {
       if (offersByPool(replica.state, clock.wallNow()).has(name)) {
         throw new ZkraftError('pool_in_use', `the pool ${name} has an invitation or a joined worker`, {
           remedy:
-            'cancel its invitations with zkraft admin workers uninvite ID, and remove its workers with zkraft admin workers revoke WORKER',
+            'find its invitations with zkraft admin workers invitations, cancel them with zkraft admin workers uninvite ID, and remove its workers with zkraft admin workers revoke WORKER',
         });
       }
       this.forget();

@@ -60,8 +60,11 @@ describe('a network with API keys', () => {
   it("an owner clears a circuit's pool, and the operator reads the accounts and the pools", async () => {
     assert.match((await user.run('circuits set merkle-4 --pool gpu')).stderr, /\[pool_not_found\]/);
     succeeded(await user.execute('circuits set merkle-4 --no-pool'));
-    assert.match((await operator.run('admin pools rm gpu')).stderr, /\[pool_not_found\]/);
-    assert.match((await operator.run('admin usage --by circuit')).stdout, /merkle-4 +1 +0 /);
+    const [adminKey] = (await operator.run('admin keys create --name fleet --scopes admin,access')).stdout.split('\n');
+    const admin = (line: string) => user.run(`admin ${line}`, { ZKRAFT_API_KEY: adminKey });
+    assert.match((await admin('usage --by owner')).stderr, /^zkraft: by must be one of "worker", "pool", "circuit" /m);
+    assert.match((await admin('pools rm gpu')).stderr, /\[pool_not_found\]/);
+    assert.match((await admin('usage --by circuit')).stdout, /merkle-4 +1 +0 /);
   });
 
   it('after a login with a key that is not an administrator, the admin commands are refused', async () => {

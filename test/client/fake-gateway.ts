@@ -32,6 +32,7 @@ export async function startFakeGateway(t: TestContext) {
     nextCircuitVersion: undefined as string | undefined,
     /** Leaf indices whose items fail. Replacing this list does not affect batches that were already submitted. */
     failing: [] as number[],
+    failureCode: 'prover_crashed',
     /** Leaf indices that make the gateway reject a batch. */
     removed: [] as number[],
     /** Error codes with which the next submissions are rejected. */
@@ -140,7 +141,7 @@ export async function startFakeGateway(t: TestContext) {
       ...(proved !== undefined && first + i >= proved
         ? { status: 'cancelled' }
         : batch.failing.includes(item.leaf_index)
-          ? { status: 'failed', code: 'prover_crashed', error: 'le processus a été arrêté' }
+          ? { status: 'failed', code: gateway.failureCode, error: 'le processus a été arrêté' }
           : {
               status: 'completed',
               // The placeholder has the size of a real proof.

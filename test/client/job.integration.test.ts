@@ -725,6 +725,25 @@ test('a template makes the row of a path from several columns, or from one that 
   }
 });
 
+test('zkraft submit does not ask to correct rows that have only expired', async (t) => {
+  const { out, gateway } = await setUp(t);
+  const items = join(temporaryDirectory('items'), 'items.csv');
+  writeFileSync(items, 'leaf_index,external_hash\n0,1\n1,1\n');
+  Object.assign(gateway, { failing: [1], failureCode: 'deadline_exceeded' });
+  const { code, stdout } = await callCli([
+    'submit',
+    '--url',
+    gateway.url,
+    '--tree',
+    't',
+    '--items',
+    items,
+    '--out',
+    out,
+  ]);
+  assert.deepEqual([code, /--expires-in/.test(stdout), /--restart/.test(stdout)], [1, true, false]);
+});
+
 test('zkraft submit prints a bounded report of many rejected rows, with their lines', async (t) => {
   const { out, gateway } = await setUp(t);
   const items = join(temporaryDirectory('items'), 'items.csv');

@@ -188,6 +188,7 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
   const text = message
     .replace(/:\/\/\S+/g, '://***')
     .replace(/^Unknown (?:argument|command)s?: .*/s, (list) => list.replace(NUMERIC_WORD, '***'))
+    .replace(/^Invalid values:\s+Argument: (\S+), Given: .*?, Choices: (.*)[\s\S]*/, '$1 must be one of $2')
     .replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
   return usageError(`${text} (see zkraft ${path.join(' ')} --help)`);
 }

@@ -58,7 +58,7 @@ const BACKEND_COLUMN: Column<ClusterWorker> = {
 };
 
 const Pools = ({ pools, is_stale: isStale }: ClusterStatus) => (
-  <Card title="Pools" note="pending counts the tasks that name the pool">
+  <Card title="Pools" note="a task is pending here only if it names the pool">
     <Table
       rows={pools}
       keyOf={({ name }) => name}

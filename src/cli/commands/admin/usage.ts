@@ -16,7 +16,9 @@ export const usage = gatewayCommand(
       })
       .option(
         'since',
-        stringOption('Start, as a date, a time or an age, rounded down to a UTC day [default: the start of the month]'),
+        stringOption(
+          "Start, as a date, a time or an age, rounded down to a UTC day [default: the first of the last day's month]",
+        ),
       )
       .option('until', stringOption('Exclusive end, rounded up to a UTC day [default: the end of today]'))
       .example('$0 admin usage --by pool --since 2026-03-01 --until 2026-04-01', 'Show what each pool did in March'),

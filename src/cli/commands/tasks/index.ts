@@ -123,6 +123,9 @@ const resubmit = gatewayCommand(
     const hasDeadlineFlag = argv['expires-in'] !== undefined || argv.deadline === false;
     const kept = hasDeadlineFlag ? `; to change its deadline, use zkraft tasks set ${result.task_id}` : '';
     const note = result.created ? '' : ` (already resubmitted${kept})`;
+    const { pool } = poolOf(argv) === null ? await client.getTask(result.task_id) : {};
+    if (pool !== undefined)
+      terminal.warn(`the task has its circuit's pool ${pool}; zkraft circuits set changes that for later tasks`);
     terminal.result(result, [`${result.task_id}  ${result.status}${note}`]);
   },
 );

@@ -62,13 +62,19 @@ export function reportJob(terminal: Terminal, job: JobSummary, fields: object, r
       others -= count;
     }
     if (others > 0) lines.push(`  ${plural(others, 'row')} with other reasons, which the results file gives`);
-    lines.push(
-      job.isCorrectable
-        ? 'Correct these rows in place if they are wrong, and run the command without --restart. It proves only these rows.'
-        : 'To retry these rows, run the command without --restart. If you correct them, add --restart, because too few other rows remain to check them.',
-      'If you add or delete a row, or change another one, add --restart, which proves every row again.',
-      ...remedies,
-    );
+    const haveAllExpired = others === 0 && failures.every(({ code }) => code === 'deadline_exceeded');
+    if (haveAllExpired)
+      lines.push(
+        'To prove these rows, run the command again, with a longer --expires-in or none. zkraft status shows why tasks wait.',
+      );
+    else
+      lines.push(
+        job.isCorrectable
+          ? 'Correct these rows in place if they are wrong, and run the command without --restart. It proves only these rows.'
+          : 'To retry these rows, run the command without --restart. If you correct them, add --restart, because too few other rows remain to check them.',
+        'If you add or delete a row, or change another one, add --restart, which proves every row again.',
+        ...remedies,
+      );
   }
   const counts = {
     total,

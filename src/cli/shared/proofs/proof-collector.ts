@@ -365,7 +365,7 @@ const proofFiles = (result: Task | BatchResult, info: object) => ({
   public: result.public_signals,
 });
 
-type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault' | 'leaf_index'>;
+type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'code' | 'fault' | 'leaf_index'>;
 
 function reuseLines(submitted: readonly SubmittedTask[]): string[] {
   const reused = submitted.filter(({ created }) => !created).length;
@@ -388,6 +388,7 @@ function signalLines({ circuit_type: type, named_public_signals: named = {} }: T
   return [...lines.slice(0, SIGNALS_SHOWN_MAX), `  and ${lines.length - SIGNALS_SHOWN_MAX} more, which --json prints`];
 }
 
-function outcomeLine(label: string, { task_id: taskId, status, error, fault }: Outcome): string {
-  return `${label}  ${taskId}  ${status}${fault ? ` (${fault} fault)` : ''}${error ? `  ${error}` : ''}`;
+function outcomeLine(label: string, { task_id: taskId, status, error, code, fault }: Outcome): string {
+  const reason = error ? `  ${error}${code ? ` [${code}]` : ''}` : '';
+  return `${label}  ${taskId}  ${status}${fault ? ` (${fault} fault)` : ''}${reason}`;
 }
