@@ -9,7 +9,7 @@ import type { Submission } from './task-load.ts';
 
 const POOL = 'chaos';
 
-/** Starts the pool's worker. Call it before the first fault. */
+/** Starts the pool's worker, which the audit stops. Call it before the first fault. */
 export async function poolWorkload(
   network: Network,
   admin: Client,
@@ -19,7 +19,8 @@ export async function poolWorkload(
   const { token } = await admin.createInvitation({ pool: POOL, pool_only: true });
   const flags = ['--worker-concurrency', '1', '--metrics-port', '0', '--json'];
   const env = { ZKRAFT_WORKER_TOKEN: token, ZKRAFT_DATA_DIR: join(network.dir, 'pooled') };
-  await network.startCli('pooled', ['worker', ...flags], env).untilReady();
+  const worker = network.startCli('pooled', ['worker', ...flags], env);
+  await worker.untilReady();
   const tree = { leaves: [1n + random.bigintBelow(1n << 250n)], depth: DEPTH };
   const submissions: Submission[] = [];
   const step = async (): Promise<void> => {
@@ -34,6 +35,7 @@ export async function poolWorkload(
        WHERE kind = 'assigned' AND (pool IS NOT NULL) <> (task_history.worker_id = ANY($1))`,
       [pooled],
     );
+    await worker.stop();
     return {
       counts: { 'tasks of the pool': submissions.length },
       expectations: await expectationsOf(submissions),

@@ -322,7 +322,6 @@ export class Network {
   /** Stops all components gracefully, the database last. Rejects if any component does not exit with code 0. */
   async stop(): Promise<void> {
     const gateways = [...this.components.keys()].filter((name) => name.startsWith('gateway'));
-    await Promise.all(this.#commands.map((command) => command.kill()));
     for (const name of [...WORKERS, ...gateways, ...COORDINATORS, 'postgres'] as const)
       await this.components.get(name)?.stop();
   }
