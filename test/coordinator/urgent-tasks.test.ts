@@ -32,6 +32,17 @@ scenario(
   },
 );
 
+scenario('a new leader lends a spare slot only for a priority above that of the running work', async (network) => {
+  const { submit, held } = await withBulkWork(network);
+  await network.elect();
+  const [equal = assert.fail()] = submit('alice', 4);
+  await network.clock.sleep(10 * SECOND);
+  assert.deepEqual([held(), equal.written], [2, undefined]);
+  network.store.cancel(equal);
+  await network.until(() => equal.written?.status === 'cancelled', 5 * SECOND);
+  await network.finish(submit('alice', 5), SECOND);
+});
+
 for (const [title, priority, spec] of [
   ['a task of the same priority', 4, {}],
   ['an urgent task for which the memory does not suffice', 9, { memoryBytes: KEY_BYTES + 3 * PROOF_BYTES }],

@@ -150,12 +150,12 @@ export class Preemptor {
 
   /** Returns the heads of the lanes for the priorities above their owners' lowest running one. */
   #urgentLevels(lanes: readonly LaneKey[]): ReadyKey[] {
-    const { replica, scheduler } = this.#options;
+    const { replica } = this.#options;
     const lowest = new Map(lanes.map(({ owner }) => [owner, Number.POSITIVE_INFINITY]));
     for (const workerId of replica.state.leases.keys()) {
-      for (const { epoch, spec } of assignmentsOf(replica.state, workerId)) {
+      for (const { spec } of assignmentsOf(replica.state, workerId)) {
         const known = lowest.get(spec.owner);
-        if (known !== undefined) lowest.set(spec.owner, Math.min(known, scheduler.priorities.get(epoch) ?? 0));
+        if (known !== undefined) lowest.set(spec.owner, Math.min(known, spec.priority ?? 0));
       }
     }
     return lanes.flatMap(readyFromStart).filter(({ owner, priority }) => priority > (lowest.get(owner) as number));
@@ -262,12 +262,12 @@ export class Preemptor {
 
   /** Returns the running assignments, oldest first, each with its first `leasesMax` leases. */
   #holdings(leasesMax?: number): Holding[] {
-    const { replica, catalog, scheduler, leases, now } = this.#options;
+    const { replica, catalog, leases, now } = this.#options;
     const chunks = [...replica.state.leases.values()].flatMap((byEpoch) => [...byEpoch]).sort((a, b) => a[0] - b[0]);
-    return chunks.map(([epoch, ids]) => {
+    return chunks.map(([, ids]) => {
       const tasks = [...ids].slice(0, leasesMax).map((id) => replica.state.tasks.get(id) as LiveTask);
       const held = tasks.map(liveLease) as [LeaseRef];
-      const { owner, circuitDigest } = (tasks[0] as LiveTask).spec;
+      const { owner, circuitDigest, priority = 0 } = (tasks[0] as LiveTask).spec;
       const cost = catalog.cached(circuitDigest)?.cost ?? NO_COST;
       return {
         owner,
@@ -275,7 +275,7 @@ export class Preemptor {
         cost,
         workerId: held[0].workerId,
         ageMs: leases.ageMs(held[0], now()),
-        priority: scheduler.priorities.get(epoch) ?? 0,
+        priority,
         leases: held,
       };
     });

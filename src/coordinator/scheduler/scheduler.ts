@@ -18,7 +18,6 @@
  * a slot that no task could use is not offered again until its worker or the queue may have changed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import { FairCache, QUICK_PROOF_MS, SharedResource, ZkraftError } from '../../common/index.ts';
 import {
@@ -145,8 +144,6 @@ const BLOCKED_LOOKUP_ROWS = 64;
  */
 const BLOCKED_LIMITS = { max: 256, ttlMs: 60_000 };
 
-const PRIORITIES_MAX = 10_000;
-
 /** The progress of a pass through one lane's ready tasks. */
 interface Scan {
   readonly lane: Lane;
@@ -253,8 +250,6 @@ export class Scheduler {
   readonly fair = new FairQueue();
   /** The tasks that have reserved a worker. A reservation outlasts the turn of the task's owner. */
   readonly reservations = new Reservations();
-  /** The priorities above 0 of this leader's assignments, by epoch. */
-  readonly priorities = new LRUCache<number, number>({ max: PRIORITIES_MAX });
   /** An upper bound on each owner's public signals. It is counted again only when it is large, which is rare. */
   #results: SharedResource;
   #countedMs = 0;
@@ -896,6 +891,7 @@ export class Scheduler {
         owner: first.owner,
         isDedicated: first.isDedicated,
         pool: first.pool,
+        priority: first.priority || undefined,
         circuitId: first.circuitId,
         circuitDigest: first.circuitDigest,
         items: rows.map(({ id, requestId, traceId, payload, inputBytes, attempt, failures }) => ({
@@ -921,7 +917,6 @@ export class Scheduler {
         return false;
       }
       this.counts.tasksAssigned += rows.length;
-      if (first.priority > 0) this.priorities.set(event.lease.epoch, first.priority);
       // The preemptor may have reserved a worker for one of these tasks during the pass.
       if (this.reservations.size > 0) for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');

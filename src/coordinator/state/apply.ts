@@ -322,12 +322,14 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     if (attempt < 1) return reject(id, 'bad_attempt');
     seen.add(id);
   }
+  const { priority } = command;
+  const terms = { ...(pool && { pool }), ...(priority && state.version >= POOLS_VERSION && { priority }) };
   return items.map(({ id, requestId, traceId, payload, inputBytes, attempt, failures }) => {
     // A spread among the fields would be slow, but a snapshot must have them in this order.
     const spec: TaskSpec = isDedicated
       ? { id, requestId, owner, isDedicated, circuitId, circuitDigest, payload, inputBytes }
       : { id, requestId, owner, circuitId, circuitDigest, payload, inputBytes };
-    const task = newTask(Object.assign(spec, traceOf(state, traceId), pool && { pool }), retry, attempt);
+    const task = newTask(Object.assign(spec, traceOf(state, traceId), terms), retry, attempt);
     if (workerPool !== undefined) task.workerPool = workerPool;
     if (failures !== undefined) task.failures = failures;
     return grant(state, task, workerId, index);

@@ -113,6 +113,7 @@ export type CommandBody =
       readonly owner: string;
       readonly isDedicated?: boolean | undefined;
       readonly pool?: string | undefined;
+      readonly priority?: number | undefined;
       readonly circuitId: string;
       readonly circuitDigest: string;
       readonly items: readonly ChunkItem[];
@@ -311,6 +312,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     owner,
     isDedicated = false,
     pool = '',
+    priority = 0,
     circuitId,
     circuitDigest,
     items,
@@ -321,6 +323,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(owner) &&
     typeof isDedicated === 'boolean' &&
     isString(pool) &&
+    isCount(priority) &&
     isString(circuitId) &&
     isString(circuitDigest) &&
     Array.isArray(items) &&

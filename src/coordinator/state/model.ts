@@ -36,6 +36,8 @@ export interface TaskSpec {
   readonly isDedicated?: boolean | undefined;
   /** The pool whose workers alone may receive the task. */
   readonly pool?: string | undefined;
+  /** The priority of the assignment's first task, unless it is 0. */
+  readonly priority?: number | undefined;
   readonly circuitId: string;
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;

@@ -22,7 +22,7 @@ export const DEATHS_VERSION = 5;
 export const CREDIT_VERSION = 6;
 /** State version from which a task can end at its deadline. */
 export const DEADLINES_VERSION = 7;
-/** State version from which an invitation can put its workers in a pool. */
+/** State version from which an invitation can put its workers in a pool, and an assignment has its priority. */
 export const POOLS_VERSION = 8;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
